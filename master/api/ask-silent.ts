@@ -1,4 +1,7 @@
-/** The step before every order that gives up replicas because their hosts are silent: it asks these hosts. */
+/**
+ * Asks silent hosts whether they are alive. This precedes every request that gives up replicas because their hosts are
+ * silent.
+ */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type PlanView, silentMemberHosts } from "../plan/index.js";

@@ -15,7 +15,7 @@ import { isRunName, listRuns, MANIFEST, STARTED } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
-/** Masters that share a directory may say different things of one backup. The earlier state is the better informed. */
+/** Masters that share a directory may report different states for one backup. The first in this list wins. */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
 
 /** The backups of all masters that answer, oldest first. `given` is a directory; "" = the `backupDir` of each. */

@@ -44,7 +44,7 @@ import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "
 import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
-/** Leaves room for the suffixes of the shards' names. */
+/** Short enough that a shard's name can add a suffix to it. */
 const NAME_MAX = 120;
 
 interface CreateRequest {
@@ -336,7 +336,7 @@ async function checkExistingRanges(
   { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<string[]> {
-  // Shard 0 checks the ranges that it remembers, and one shard has all slots.
+  // Nothing to check if shard 0 remembers the former ranges (it checks them itself), or if one shard has all slots.
   if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return [];
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   const check = async (shardId: ShardId, at: number): Promise<string[]> => {

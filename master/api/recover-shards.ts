@@ -105,7 +105,10 @@ function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaI
   return named;
 }
 
-/** A shard whose silent members answer has not lost its quorum, but the operator is to learn why it is not offered. */
+/**
+ * A shard whose silent members still answer has not lost its quorum. It is included so that the operator learns why it
+ * cannot be recovered.
+ */
 function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
   if (health === "quorumLost") return true;
   return (health === "noLeader" || health === "degraded") && silentMemberHosts(view, shardId).length > 0;

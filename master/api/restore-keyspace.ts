@@ -1,6 +1,7 @@
 /**
- * Calls for copies from a backup (master/db/state/restored-keyspaces.ts). The caller has the backup, and sends each shard to the host
- * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
+ * The admin calls that restore a backup into a new keyspace, called a copy (master/db/state/restored-keyspaces.ts). The
+ * caller has the backup, and sends each shard to the host that RestoreCopy names. It repeats that call until the copy
+ * is complete, so an interrupted restore continues.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -31,7 +32,7 @@ import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
-/** Leaves room for the suffixes of the shards' names. */
+/** Short enough that a shard's name can add a suffix to it. */
 const NAME_MAX = 120;
 const SOURCE_MAX = 256;
 
@@ -135,7 +136,9 @@ function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): bo
   return current.leaderOf(shardId) === undefined && !bootstrap.every(isThere);
 }
 
-/** The other shards know the lost one by its id, so all begin again. No client has seen them. */
+/**
+ * Discards all shards of the restore, because the others refer to the lost shard by its id. No client has seen them.
+ */
 function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRequest, atMs: number) {
   const reason = "a host of the unfinished copy is lost, and its restore begins again";
   return isKeyspace
@@ -143,12 +146,15 @@ function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRe
     : ({ kind: "tombstoneShard", shardId: first?.shardId ?? 0, reason, atMs } as const);
 }
 
-/** Places all voters of each shard, which proves that they fit, and takes the host with the fewest first replicas. */
+/**
+ * Chooses the host of each shard's first replica. It places all voters of the shard, which proves that they fit, and
+ * then takes the host among them with the fewest first replicas.
+ */
 function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: number): Sliced<ReplicaPlace[]> {
   const chosen: ReplicaPlace[] = [];
   const load = ({ hostId }: ReplicaPlace): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
-    // No absent hosts: a copy is loaded into one replica, and is not complete before it has all its voters.
+    // Absent hosts are excluded: a restore loads one replica, and is not complete until the shard has all its voters.
     const places = placesFor(view, spec, seed + at, false);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
@@ -156,7 +162,10 @@ function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: numb
   return chosen;
 }
 
-/** A copy is complete when it has all its voters. Before that, the loss of one host could lose acknowledged writes. */
+/**
+ * A restored shard is complete when it has all its voters. Before that, the loss of one host could lose acknowledged
+ * writes.
+ */
 function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
   const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
   const voters = confirmed?.voters.size ?? 0;

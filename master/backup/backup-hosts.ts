@@ -13,7 +13,9 @@ import type { CutPort, Pin } from "./keyspace-cut.js";
 
 /** Limit of the wait for each piece of an export. */
 const EXPORT_MS = 600_000;
-/** The share of a hold that one call may take. A step has a third, so it can try three replicas. */
+/**
+ * The fraction of a hold's duration that one call may take. A step gets a third of it, so it can try three replicas.
+ */
 const ATTEMPT_SHARE = 1 / 10;
 
 /** A state of a shard on one host. */
@@ -39,7 +41,7 @@ export class BackupHosts {
     this.#signal = signal;
   }
 
-  /** The state that the shard has at the time of the export. Throws if no replica runs. */
+  /** A source for the state that the shard has at the time of the export. Throws if no replica runs. */
   present(shardId: ShardId, avoided: readonly HostId[]): Source {
     const { hostId, exports } = this.#choose(shardId, 0, avoided);
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
@@ -83,7 +85,7 @@ export class BackupHosts {
     return this.#running(shardId).some(({ hostId }) => !hostIds.includes(hostId));
   }
 
-  /** Ends the pause of a shard of a copy. */
+  /** Resumes a paused shard of a restored keyspace. */
   async resume(shardId: ShardId, attempt: number, timeoutMs: number): Promise<void> {
     await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
   }

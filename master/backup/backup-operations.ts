@@ -1,6 +1,6 @@
 /**
- * The backups of the leading master, as operations that go on without their callers. One runs at a time. The master
- * remembers the latest ones in memory; what lasts is in their directories, and in shard 0 (backup-results.ts).
+ * The backups of the leading master, as operations that continue without their callers. One runs at a time. The master
+ * remembers the latest ones in memory. The durable records are in their directories and in shard 0 (backup-results.ts).
  */
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
@@ -63,7 +63,7 @@ export class BackupOperations {
     return this.#results.history;
   }
 
-  /** Wall-clock times at which a backup of all shards last ended in either way; 0 = never. */
+  /** Wall-clock times at which a backup of all shards last succeeded and last failed; 0 = never. */
   get endedAtMs(): { readonly complete: number; readonly failed: number } {
     const { lastComplete, failedAtMs } = this.history;
     return { complete: lastComplete?.endedAtMs ?? 0, failed: failedAtMs };
@@ -103,7 +103,7 @@ export class BackupOperations {
     if (running !== undefined)
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
     const startedAtMs = Math.floor(context.env.wallClockMs());
-    // Retention goes by the names, so a run with a name from the future would push out newer ones.
+    // Retention sorts runs by their names, so a run whose name is a future time would displace newer ones.
     const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
     const id = runName(this.#lastMs);
@@ -112,7 +112,7 @@ export class BackupOperations {
     const { directory } = target;
     const masterId = context.store.replicaId;
     const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
-    // Masters that are rebuilt from this backup must not take it for interrupted.
+    // Recorded after shard 0 is exported, so that masters rebuilt from this backup do not consider it interrupted.
     const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
     const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {
       await this.#record(record, mastersOnly, outcome);
@@ -130,7 +130,7 @@ export class BackupOperations {
     return operation;
   }
 
-  /** Lets the alarms and messages of these shards of a copy run. */
+  /** Resumes the alarms and messages of these shards of a restored keyspace. */
   async resume(shardIds: readonly ShardId[]): Promise<void> {
     const { env, view, access, signal } = this.#context();
     const hosts = new BackupHosts(view, access, signal, env.timers);
@@ -152,7 +152,10 @@ export class BackupOperations {
     }
   }
 
-  /** On the leader, in each cycle: records what shard 0 lacks, such as the end of a backup whose master is gone. */
+  /**
+   * Called on the leader in each cycle. Records the results that shard 0 lacks, such as the end of a backup whose
+   * master is gone.
+   */
   settle(): void {
     const { env } = this.#parts;
     if (env.now() < this.#settleAtMs || (!this.#results.hasPending && this.history.running === undefined)) return;
@@ -168,7 +171,7 @@ export class BackupOperations {
     if (running === undefined || running.id === this.running?.id) return;
     const { peers } = this.#parts;
     const maker = peers.others().find(({ replicaId }) => replicaId === running.masterId);
-    // A master that has lost the leadership goes on with its backup. A new leader may not have heard it yet.
+    // A master that has lost the leadership continues its backup, so the new leader asks it first.
     const answer = maker && (await peers.ask({ ...maker, reachable: true }, MASTER_SERVICE.describeMaster, {}));
     if (answer?.reply?.runningBackupId === running.id || this.#closed.signal.aborted) return;
     if (this.history.running?.id !== running.id) return;
@@ -200,7 +203,7 @@ export class BackupOperations {
     const event = isComplete ? made : ({ severity: "alert", event: "backup.failed" } as const);
     const where = record.directory || `download ${record.id}`;
     if (!mastersOnly) await this.#results.record({ ...record, endedAtMs: atMs, error: isComplete ? "" : text });
-    // The backup is as good without its event, for example after this master has lost the leadership.
+    // The backup is valid even if its event cannot be recorded, for example after this master has lost the leadership.
     await store
       .commit({ kind: "appendEvent", ...event, subject: "", text: `${where}: ${text}`, atMs })
       .catch((error: unknown) => env.logger.warn({ error: errorText(error) }, "the event of a backup is not recorded"));

@@ -1,8 +1,8 @@
 /**
  * Records the results of backups of all shards in shard 0 (master/db/state/backups.ts).
  *
- * Invariant: a result that shard 0 has not taken, below feature level 4 or for lack of a quorum, counts on this master
- * all the same, and is proposed again.
+ * Invariant: a result that shard 0 has not accepted, below feature level 4 or for lack of a quorum, still counts on
+ * this master, and is proposed again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

@@ -1,9 +1,8 @@
 /**
  * The runs in a backup directory: their names, their manifests, and the removal of old ones.
  *
- * Invariant: a run is removed only if enough newer runs can take its place. A run of shard 0 alone never takes the
- * place of one with other shards. An incomplete run only takes the place of an incomplete one, and only for its own
- * shards.
+ * Invariant: a run is removed only if enough newer runs replace it. A run of shard 0 alone never replaces one with
+ * other shards. An incomplete run replaces only an incomplete one, and only for the shards that it contains.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -14,7 +13,7 @@ export interface BackupEntry {
   readonly index: number;
   /** The host that exported it; "" for shard 0. */
   readonly hostId: string;
-  /** True if this master has read the export back, and found it sound. */
+  /** True if this master has read the export back, and found it intact. */
   readonly checked: boolean;
   /** Why the export failed or is invalid; empty = it is valid. */
   readonly error: string;
@@ -49,7 +48,7 @@ export interface RunSummary {
 }
 
 export const MANIFEST = "backup.json";
-/** Says what a run should have, until its manifest is written. */
+/** The file that lists what a run should contain. It exists until the manifest is written. */
 export const STARTED = "started.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
@@ -260,7 +259,10 @@ export async function pruneIncomplete(files: Files, base: string, made: NewRun):
   return pruned;
 }
 
-/** Oldest first. `present` are the names of a run's exports, and `intact` those that its manifest vouches for. */
+/**
+ * Oldest first. `present` are the names of a run's exports, and `intact` those that its manifest lists without an
+ * error.
+ */
 async function runsIn(files: Files, base: string) {
   const runs: (StoredRun & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];
   for (const name of (await files.list(base)).filter(isRunName)) {

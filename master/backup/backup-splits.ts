@@ -1,7 +1,7 @@
 /**
- * Keeps backups and splits apart. A backup has the ranges of each keyspace in its export of shard 0, so no range may
- * change while the other shards are exported. Masters that are rebuilt from a state with an open split would abort a
- * split that may have been published since.
+ * Prevents a backup and a split from overlapping. A backup has the ranges of each keyspace in its export of shard 0, so
+ * no range may change while the other shards are exported. Masters that are rebuilt from a state with an open split
+ * would abort a split that may have been published since.
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -42,8 +42,9 @@ export function spoiledBy(splits: readonly SplitRecord[], entry: BackupEntry): B
 }
 
 /**
- * Throws DL_ERR_REJECTED if a split since the backup has retired or made this shard. A parent that came back with its
- * objects would take commands beside its children. `childrenOf` has the children of each shard that is retired now.
+ * Throws DL_ERR_REJECTED if a split since the backup has retired or created this shard. A parent that is restored with
+ * its objects would accept commands for the same keys as its children. `childrenOf` has the children of each shard that
+ * is retired now.
  */
 export function checkNotSplitSince(
   shardId: ShardId,

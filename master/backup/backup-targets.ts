@@ -27,11 +27,11 @@ export interface BackupTarget {
   /** Number of shards that are saved at the same time. */
   readonly atOnce: number;
   begin(plan: RunPlan): Promise<void>;
-  /** Saves and checks one shard, in place of an earlier attempt. */
+  /** Saves and checks one shard, replacing an earlier attempt. */
   save(shardId: ShardId, source: Source): Promise<Index>;
   /** Resolves to the older backups that it has removed. */
   finish(manifest: Manifest): Promise<readonly string[]>;
-  /** Throws if nobody takes the backup any more. */
+  /** Throws if the receiver of the backup has gone away. */
   checkWanted(): void;
 }
 
@@ -117,7 +117,7 @@ export interface DownloadPart {
   readonly manifest?: string;
 }
 
-/** Nothing is stored on the way. Each shard is sent completely before the next, at the pace of the caller. */
+/** Streams the backup without storing it. Each shard is sent completely before the next, at the pace of the caller. */
 export function downloadTarget(
   env: Env,
   offer: (part: DownloadPart) => Promise<void>,

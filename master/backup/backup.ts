@@ -54,7 +54,7 @@ export interface BackupResult {
 export interface BackupContext {
   readonly env: Env;
   readonly store: Store;
-  /** The newest view, because hosts come and go during a backup. */
+  /** Returns the current view, because hosts come and go during a backup. */
   readonly view: () => PlanView;
   /** Credentials for calls to hosts. */
   readonly access: ClientAccess;
@@ -67,7 +67,7 @@ export interface BackupJob {
   readonly target: BackupTarget;
   /** The backup updates it. */
   readonly progress: { done: number; total: number };
-  /** Called when shard 0 is exported. What it commits is not in the backup. */
+  /** Called when shard 0 has been exported, so anything that this callback commits is not in the backup. */
   readonly onMastersSaved: () => void;
 }
 
@@ -78,7 +78,7 @@ interface Run extends BackupContext, BackupJob {
   readonly tried: Set<ShardId>;
 }
 
-/** Attempts for a shard, and cuts of a keyspace, whose host fails while it writes. */
+/** How often a shard is exported, or a keyspace is cut, if a host fails during the export. */
 const ATTEMPTS = 3;
 /** How long an attempt waits for a replica that is saving another snapshot or for a split, and how often it asks. */
 const BUSY_MS = 60_000;
@@ -99,7 +99,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     warnings.push(
       `${counted(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
     );
-  // A retired shard is saved like any other. It has no objects, and clients that lag still call it.
+  // A retired shard is saved like any other. It has no objects, but clients with old routes still call it.
   const retired = [...single].filter((shardId) => retirementOf(db, shardId) !== undefined);
   const exported = [entry];
   try {
@@ -150,7 +150,9 @@ function shardsOf(db: MasterView, mastersOnly: boolean) {
   return mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
 }
 
-/** Begins the target. `db` has the splits and ranges that the export of shard 0 has, unless a split stays open. */
+/**
+ * Starts the target and exports shard 0. `db` has the same splits and ranges as that export, unless a split stays open.
+ */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;
   const untilMs = env.now() + BUSY_MS;
@@ -170,7 +172,7 @@ function mastersSource({ store: { host } }: BackupContext): Source {
   return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
 }
 
-/** Exports each shard from its pin, or else as it is now. */
+/** Exports each shard from its pinned state if it has one, and otherwise from its current state. */
 async function exportShards(
   run: Run,
   shardIds: readonly ShardId[],
@@ -209,7 +211,7 @@ async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Pr
   }
 }
 
-/** A replica makes one snapshot at a time, and it may be the only one of its shard. */
+/** Waits while the replica is busy: it saves one snapshot at a time, and may be the only replica of its shard. */
 async function saveWhenFree(
   { env, target, signal }: Pick<Run, "env" | "target" | "signal">,
   shardId: ShardId,
@@ -229,8 +231,9 @@ async function saveWhenFree(
 }
 
 /**
- * A pin is lost with its host, and a later state of that shard would not fit the others. So the whole keyspace is cut
- * again. Shards that cannot be pinned together are exported all the same, because their data is better than none.
+ * A pin is lost with its host, and a later state of that shard would be inconsistent with the others. So the whole
+ * keyspace is cut again. Shards that cannot be pinned together are still exported, because their data is better than
+ * none.
  */
 async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;

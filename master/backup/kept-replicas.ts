@@ -31,7 +31,7 @@ export interface KeptReplicasOptions extends Pick<BackupContext, "env" | "store"
 
 type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
 
-/** What stays free for the master's own log, and for a host on the same disk: the smaller of the two. */
+/** Disk space that stays free for the master's own log and for a host on the same disk. The smaller amount applies. */
 const SPARED = { bytes: 2 ** 30, share: 0.1 };
 const CHECK_EVERY_BYTES = 4 * 2 ** 20;
 

@@ -1,15 +1,15 @@
 /**
- * Pins the states of all shards of a keyspace so that they fit together: each message between objects is either still
+ * Pins the states of all shards of a keyspace so that they are consistent: each message between objects is either still
  * with its sender or has arrived, and none has arrived that was not sent.
  *
- * Every shard commits a hold, during which it takes no messages from other shards. Commands go on, and what they send
- * waits in the outboxes. Then each state is pinned, and then the holds are released.
+ * Every shard commits a hold, during which it accepts no messages from other shards. Commands continue, and the
+ * messages that they send wait in the outboxes. Then each state is pinned, and then the holds are released.
  *
  * Invariants:
- * - No state is pinned before all shards hold. Otherwise a shard could still take a message that its sender, already
- *   pinned, has sent since.
- * - No hold ends before all states are pinned. Otherwise a shard, already pinned, could take a message, and its sender
- *   would be pinned without it. A hold also ends by itself, in case this master dies; `release` tells if it has.
+ * - No state is pinned before all shards hold. Otherwise a shard could still accept a message that its sender has sent
+ *   after being pinned.
+ * - No hold ends before all states are pinned. Otherwise a shard that is already pinned could accept a message, and its
+ *   sender would be pinned without it. A hold also expires, in case this master dies; `release` reports if it has.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -24,7 +24,7 @@ export interface Pin {
 /** Each call is one attempt, which ends by itself. `attempt` counts from 0, so that repeats can go to other hosts. */
 export interface CutPort<P extends Pin> {
   hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;
-  /** The state must have everything that was acknowledged before the call, also on a follower. */
+  /** The pinned state must include everything that was acknowledged before the call, also on a follower. */
   pin(shardId: ShardId, attempt: number): Promise<P>;
   /** Resolves to true if the hold has lasted until now. */
   release(shardId: ShardId, id: string, attempt: number): Promise<boolean>;
@@ -60,12 +60,12 @@ export async function cutKeyspace<P extends Pin>(
   const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
-  // A keyspace of another app does not depend on a shard that is silent.
+  // A keyspace of another app needs no hold, so a silent shard does not fail it.
   if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
   const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
   const toPin = notHeld.length === 0 ? ofObjects : [];
   const pinned = await onAll(env, toPin, beganMs + (holdMs * 2) / 3, (shardId, n) => port.pin(shardId, n));
-  // A hold that got no answer may be in force all the same. After a failure one attempt is enough: holds also expire.
+  // A hold that got no answer may still be in force. After a failure one attempt is enough, because holds also expire.
   const isWhole = pinned.done.size === ofObjects.length;
   const release = (shardId: ShardId, attempt: number) => port.release(shardId, id, attempt);
   const released = await onAll(env, ofObjects, isWhole ? beganMs + holdMs : 0, release);
@@ -109,7 +109,7 @@ function hasCode(error: unknown, code: string): boolean {
   return isOpError(error) && error.code === code;
 }
 
-/** Calls all shards at once, and repeats each failed call until `endMs`. */
+/** Calls all shards concurrently, and repeats each failed call until `endMs`. */
 async function onAll<T>(
   env: Clock,
   shardIds: readonly ShardId[],

@@ -32,7 +32,7 @@ export type ShardLifecycleCommand =
       readonly spec: ShardSpec;
       /** The shard's `specRevision` that the caller read. */
       readonly revision: number;
-      /** The change, its reason, and the caller who ordered it. */
+      /** The change, its reason, and the caller who requested it. */
       readonly reason: string;
       readonly atMs: number;
     }

@@ -61,7 +61,7 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
   rememberOnlyKeyspace(state);
   const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
   const growth = { ...growthOf(record), wasCreatedAuto: c.isAuto === true, wanted: c.isAuto ? "auto" : 0 } as const;
-  // With `growth`, earlier versions refuse a backup of shard 0. They would restore the keyspace with equal ranges.
+  // `growth` makes earlier versions refuse a backup of shard 0, which they would restore with equal ranges.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);
@@ -83,7 +83,7 @@ function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): S
   return firstSlot === SLOTS ? ranges : undefined;
 }
 
-/** The retired shards from which these come belong to their keyspace. */
+/** Assigns the retired ancestors of these shards to the same keyspace. */
 function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly ShardId[]): void {
   const family = new Set(shardIds);
   for (const split of [...state.splits.values()].sort((a, b) => b.splitId - a.splitId)) {
@@ -178,7 +178,7 @@ function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): CommandRes
   return ok();
 }
 
-/** With the retired ones. */
+/** Includes the retired shards. */
 function shardIdsOf(state: MasterState, { name, ranges }: KeyspaceRecord): ShardId[] {
   return [...ranges.map(({ shardId }) => shardId), ...retiredShardsOf(state, name)];
 }

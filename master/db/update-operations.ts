@@ -136,7 +136,7 @@ export function finishOperation(state: MasterState, c: Finish): CommandResult {
 }
 
 function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): ShardRecord["failure"] {
-  // A split says nothing about the members. Its keyspace counts its failures.
+  // A failed split says nothing about the members, so it is counted for the keyspace and not for the shard.
   if (operation.kind === "split") return shard.failure;
   // The removal of a failed operation's leftovers does not reset the failure count.
   if (c.state === "done" && operation.kind !== "remove") return undefined;

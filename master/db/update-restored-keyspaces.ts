@@ -1,4 +1,4 @@
-/** Applies the commands of copies (restored-keyspaces.ts). */
+/** Applies the commands that restore a backup as a copy (restored-keyspaces.ts). */
 
 import { type CommandResult, ok, refused } from "./result.js";
 import { isIdText, specProblem } from "./state/check.js";
@@ -45,7 +45,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
   }));
   const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
-  // With `growth`, earlier versions refuse a backup of shard 0. They would restore the keyspace with equal ranges.
+  // `growth` makes earlier versions refuse a backup of shard 0, which they would restore with equal ranges.
   if (isKeyspace)
     state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthOf(record) });
   return ok(shardIds[0]);
@@ -86,7 +86,7 @@ function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandR
   }
   const restoring = shards.filter(isRestoring);
   for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
-  // A new record tells the registry that it has news.
+  // The registry detects a change by the identity of the record, so the record is replaced.
   if (keyspace !== undefined) state.keyspaces.set(keyspace.name, { ...keyspace });
   return ok(restoring.length);
 }
@@ -98,7 +98,7 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (!isIdText(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
-  // A copy that replaces the default takes its clients, even if another keyspace was the only one between the two steps.
+  // A copy that replaces the default keyspace becomes the default, even if another was the only one in between.
   if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });

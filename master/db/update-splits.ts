@@ -167,7 +167,7 @@ function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
   return ok(splitId);
 }
 
-/** A new wish also ends the backoff after failed splits. */
+/** A new target also ends the backoff after failed splits. */
 function setWantedShards(state: MasterState, c: Of<"setWantedShards">): CommandResult {
   const { wanted, allowsPause } = c;
   const keyspace = state.keyspaces.get(c.keyspace);

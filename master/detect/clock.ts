@@ -1,9 +1,9 @@
 /**
- * The effective clock. It is monotonic, and advances only while this process can hear: the bus is connected,
- * probes return, and the event loop is not stalled. The age of a host's last report is measured on it, so time in which
- * no report could arrive never counts against a host.
+ * The effective clock. It is monotonic, and advances only while this process can receive reports: the bus is connected,
+ * probes return, and the event loop is not stalled. The age of a host's last report is measured on this clock, so time
+ * in which no report could arrive never counts against a host.
  *
- * `gaps` counts the interruptions. An age that includes one is not reliable.
+ * `gaps` counts the interruptions. An age that spans an interruption is not reliable.
  */
 export class EffectiveClock {
   readonly #loopLagMs: number;

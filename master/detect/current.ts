@@ -1,6 +1,6 @@
 /**
- * The reports that hold now. The image keeps the last report of every host, however old it is. Code that needs the
- * present reads it through this class, so that one rule says which reports count.
+ * The reports that are current. The report store keeps the last report of every host, however old it is. Code that
+ * needs the current state reads it through this class, so that one rule decides which reports count.
  */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";

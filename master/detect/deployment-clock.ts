@@ -1,13 +1,14 @@
 /**
- * The time on which all hosts agree: the median of their machines' clocks (shared/clock-votes.ts). A host or
- * master with a wrong clock does not matter, as long as most machines have a right one.
+ * The time on which all hosts agree: the median of their machines' clocks (shared/clock-votes.ts). A host or master
+ * with a wrong clock does not matter, as long as most machines have a correct one.
  *
- * Invariant: the time begins at, and steps forward to, only what most machines have reached. Machines with members of
- * shards count even while they are silent, so no timeout makes the clock of the first machine after a power cut trusted.
+ * Invariant: the time starts at, and jumps forward to, only a value that most machines have reached. Machines with
+ * members of shards count even while they are silent. So after a power cut, the clock of the first machine to start is
+ * never trusted on its own, however long the others take.
  *
- * A wrong time server makes all clocks step together. Following it forward cannot be undone, because the time of a
- * shard never goes back. So after a large step the time goes on by the steady clock, and follows only a step that
- * lasts. A new leader of the masters continues from the time that the hosts have from the last one.
+ * A faulty time server makes all clocks jump together. Following a forward jump cannot be undone, because the time of a
+ * shard never goes back. So after a large jump (a "step") the time continues on the monotonic clock, and follows the
+ * jump only if it lasts. A new leading master continues from the time that the hosts got from the previous one.
  */
 import { type ClockRange, countVotes } from "../../shared/clock-votes.js";
 import { machineOf, type Placed } from "../../shared/input/host-port.js";
@@ -22,7 +23,7 @@ const FORGET_MS = 60_000;
  */
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
-/** Smaller steps are followed at once. Delayed reports look like them, and call ids have a margin for them. */
+/** Smaller steps are followed immediately. Delayed reports look like such steps, and call ids allow for them. */
 const STEP_MS = 10_000;
 /** A larger step is followed when it has lasted this long. */
 export const STEP_WAIT_MS = 300_000;
@@ -35,14 +36,14 @@ export interface ReportedClock extends Placed {
   readonly timeMs?: number | undefined;
 }
 
-/** What became of a large step: it is held back, was followed, or the clocks have returned. */
+/** The outcome of a large step: it is held back, it was followed, or the clocks have returned. */
 export interface ClockStep {
   readonly kind: "held" | "followed" | "returned";
   /** Positive if the clocks went forward. */
   readonly stepMs: number;
 }
 
-/** All offsets are a time minus the steady time of this master. */
+/** Each offset is a wall-clock time minus the monotonic time of this master. */
 interface Clock {
   readonly machine: string;
   readonly machineOffsetMs: number;
@@ -68,7 +69,7 @@ export class DeploymentClock {
   readonly #onStep: (step: ClockStep) => void;
   readonly #waitMaxMs: number;
   #offsetMs: number | undefined;
-  /** The highest number of machines on which the time has rested. */
+  /** The largest number of machines on which the time has been based. */
   #machines = 0;
   #held: { readonly stepMs: number; readonly sinceMs: TimeMs } | undefined;
   #dueMs: TimeMs = 0;
@@ -89,7 +90,7 @@ export class DeploymentClock {
     const { clockMs = 0, timeMs = 0 } = report;
     if (clockMs <= 0) return;
     this.#firstHeardMs = Math.min(this.#firstHeardMs, nowMs);
-    // The reply to this report must already have the time that its vote decides.
+    // Compute the median again now, so that the reply to this report already reflects this host's vote.
     if (this.#machines < CLOCKS_MIN && !this.#clocks.has(hostId)) this.#dueMs = Math.min(this.#dueMs, nowMs);
     const agreedOffsetMs = timeMs > 0 ? timeMs - nowMs : undefined;
     const machine = machineOf(report) || hostId;
@@ -125,7 +126,7 @@ export class DeploymentClock {
     const agreedMs = agreedOf(clocks);
     // After a long pause another master may have led meanwhile.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      // Machines that the last leader never heard may outvote its time.
+      // Machines that never reported to the previous leader may outvote its time.
       this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
       this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;
@@ -134,7 +135,7 @@ export class DeploymentClock {
     if (!Number.isFinite(offsetMs)) return;
     const isOutvoted = this.#machines < CLOCKS_MIN && range.machines > this.#machines;
     this.#machines = Math.max(this.#machines, range.machines);
-    // If the hosts see no step, the steady clock of this master has stood still, as in a suspended machine.
+    // If the hosts see no step, then this master's monotonic clock has stopped for a while, as on a suspended machine.
     const isOwnStep =
       agreedMs !== undefined && !isSmall(agreedMs - offsetMs) && isSmall(within(range, agreedMs) - agreedMs);
     const machinesMs = within(range, isOwnStep ? agreedMs : offsetMs);
@@ -159,12 +160,15 @@ function isSmall(stepMs: number): boolean {
   return Math.abs(stepMs) <= STEP_MS;
 }
 
-/** While machines are silent, the time moves only as far as the others prove it wrong. */
+/**
+ * While machines are silent, the median is only known to lie in a range. The time moves no further than into that
+ * range.
+ */
 function within({ fromMs, toMs }: ClockRange, offsetMs: number): number {
   return Math.min(Math.max(offsetMs, fromMs), toMs);
 }
 
-/** The median of the times that hosts have from the masters. Undefined if none has one. */
+/** The median of the times that the hosts have received from the masters. Undefined if no host has received one. */
 function agreedOf(clocks: readonly Clock[]): number | undefined {
   const votes = clocks.flatMap(({ machine, agreedOffsetMs: offsetMs }) =>
     offsetMs === undefined ? [] : { machine, offsetMs },

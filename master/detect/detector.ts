@@ -3,13 +3,13 @@
  * and returns a view.
  *
  * Every master runs one, because all of them receive the reports. So a new leader knows the age of each host's last
- * report. Only hosts whose reports it may have missed get a new timeout: restarting all would delay a repair by each
- * change of the leader.
+ * report. Only hosts whose reports it may have missed get a new timeout. Restarting all timeouts would let every change
+ * of leader delay a repair.
  *
- * Invariants: time in which this master cannot hear (bus down, probe lost, event loop stalled) never counts as silence
- * of a host. A host is Down only with evidence from a second source. Nothing is planned before the warm-up, when missing
- * reports would look like failures, or in a large outage, when this master is probably the one that is cut off. `tick`
- * must be called at least twice per `loopLagMs`.
+ * Invariants: time in which this master cannot receive reports (bus down, probe lost, event loop stalled) never counts
+ * as silence of a host. A host is Down only with evidence from a second source. Nothing is planned during the warm-up,
+ * when missing reports would look like failures, or in a large outage, when this master is probably the one that is cut
+ * off. `tick` must be called at least twice per `loopLagMs`.
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
@@ -60,7 +60,10 @@ export class FailureDetector {
   #linked = false;
   #linkLostMs: number | undefined;
   #probeMs: number;
-  /** Effective time at which the last probe returned. After it, this master may be deaf without knowing it yet. */
+  /**
+   * Effective time at which the last probe returned. Since then, this master may have been cut off without knowing it
+   * yet.
+   */
   #hearingMs = 0;
   /** Effective time until which this master only observes after a reconnect. */
   #quietUntilMs = -1;
@@ -75,11 +78,11 @@ export class FailureDetector {
   #awaited: readonly HostId[] = [];
   #failingAlike: readonly HostId[] = [];
   #downs = 0;
-  /** The inquiry of a silent host that has no result yet. */
+  /** What a silent host's `apiProbe` shows until its probe has a result. */
   #unasked: ApiProbe | undefined;
   /** See Contacts. Updated at each tick. */
   #unreached: Contacts["unreached"] = new Set();
-  /** Hosts that leaders on live hosts miss. Computed on demand, once per evaluation of all hosts. */
+  /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
   #missed: ReadonlySet<Target> | undefined;
 
   constructor(timing: DetectTiming, nowMs: number) {
@@ -110,7 +113,10 @@ export class FailureDetector {
     }
   }
 
-  /** In place of `setHosts` on a master that does not lead: it must not hold a maintenance against a host later. */
+  /**
+   * Replaces `setHosts` on a master that does not lead. Otherwise, once it leads, it would count restarts during a
+   * maintenance as failures.
+   */
   setMaintenances(hosts: Iterable<RegisteredHost>): void {
     for (const { hostId, maintenance } of hosts)
       this.#hosts.get(hostId)?.setMaintenance(maintenance, this.#clock.nowMs);
@@ -127,7 +133,7 @@ export class FailureDetector {
 
   /**
    * `nowMs` is the time at which the report reached this process, because the host's own clock may be wrong. Only
-   * accepted reports may enter the image.
+   * accepted reports may enter the report store.
    */
   onReport(info: NodeHostInfo, nowMs: number): ReportVerdict {
     this.#advance(nowMs);
@@ -157,7 +163,7 @@ export class FailureDetector {
     };
   }
 
-  /** From now on a silent host counts as being asked until `onApiProbe` gives the result. */
+  /** From now on, a silent host counts as being probed until `onApiProbe` gives the result. */
   expectApiProbes(): void {
     this.#unasked = PENDING;
   }
@@ -175,8 +181,8 @@ export class FailureDetector {
   }
 
   /**
-   * Time for which this master has heard the hosts of at most one machine, or none if there is only one. Hosts that
-   * nobody expects to report do not count.
+   * The time for which this master has received reports from at most one machine, or from none if the deployment has
+   * only one. Hosts that nobody expects to report do not count.
    */
   aloneMs(): number {
     let [latest, second] = [NO_MACHINE, NO_MACHINE];
@@ -327,7 +333,7 @@ export class FailureDetector {
     this.#missed = undefined;
     this.#updateIsolation();
     this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, this.#clock.nowMs);
-    // A host at whose address another one reports will not report any more.
+    // If another host reports from a silent host's address, the silent host will never report again.
     const taken = this.#warm && !this.#outage.observing ? NO_ADDRESSES : this.#reportingAddresses();
     const active = this.#updateHosts();
     const expected = active.filter(isExpected);
@@ -403,16 +409,17 @@ export class FailureDetector {
     if (passedMs >= this.#timing.warmUpCapMs) return true;
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
-    // The machine of the last leader is often the one that has failed, and its report would never come. It still gets a
-    // full timeout before its replicas are replaced. One machine of two is a large outage, and is waited for.
+    // The previous leader's machine is often the one that has failed, and its report would never come. So the warm-up
+    // does not wait for one missing machine, which still gets a full timeout before its replicas are replaced. One of
+    // only two machines is a large outage, so the warm-up does wait for that.
     const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
     if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
     return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
   }
 
   /**
-   * Then no report is left to wait for. A host that is silent for any reason, even an expected one, prevents this, unless
-   * it has no members, and has long been silent or another host reports from its address.
+   * True if no report is left to wait for. Any silent host makes this false, even if its silence is expected, unless it
+   * has no members and either has long been silent or was replaced at its address.
    */
   #haveAllReported(taken: ReadonlySet<string>): boolean {
     for (const host of this.#hosts.values()) {
@@ -434,7 +441,8 @@ export class FailureDetector {
 
   #liveness(host: TrackedHost): Liveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
-    // Hosts that fail alike keep coming back. One that stays silent for `downMs` is dead, whatever it did before.
+    // While its zone is held, a host does not count as down. There is no such exception for hosts that fail alike: they
+    // keep coming back, so one that stays silent for `downMs` is dead.
     return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
   }
 
@@ -478,7 +486,8 @@ export class FailureDetector {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
       const { registered } = host;
-      // A master that does not lead knows no registrations. It must still not believe what an isolated host says of others.
+      // A master that does not lead knows no registrations. It must still detect isolation, so that it ignores what an
+      // isolated host reports about others.
       const isMember = registered === undefined ? !this.#leading : !registered.removed;
       if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);
@@ -508,7 +517,8 @@ export class FailureDetector {
   }
 
   /**
-   * True if the hosts have been reporting long enough that their contacts do not date from an earlier silence or start.
+   * True if the hosts have been reporting for so long that their connection failures cannot date from an earlier outage
+   * or start.
    */
   #isSteady(...hosts: readonly TrackedHost[]): boolean {
     return hosts.every((host) => this.#clock.nowMs - host.steadySinceMs >= this.#timing.reachMs);

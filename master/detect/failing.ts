@@ -1,10 +1,10 @@
 /**
- * Judges hosts by their lapses (failure-history.ts). A host that keeps crashing, freezing or losing its links is failing: it gets
- * no leaders, and its replicas are replaced.
+ * Judges hosts by their crashes and outages (failure-history.ts). A host that keeps crashing, freezing or losing its
+ * links is failing: it gets no leaders, and its replicas are replaced.
  *
- * Invariants: silence on the bus is no lapse, and neither is an announced stop or a maintenance. While many hosts lapse
- * alike, the cause is a release, a command or the network, and moving replicas would only spread it. Then no host is
- * failing, and afterwards each is judged anew.
+ * Invariants: silence on the bus is not a failure, and neither is an announced stop or a maintenance. While many hosts
+ * fail in the same way, the cause is a release, a command or the network, and moving replicas would only spread it.
+ * Then no host is marked as failing, and afterwards each starts with a clean record.
  */
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -21,14 +21,16 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
   // The host has reported during this silence, and accepts connections. So only its replica does not run.
   if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(reporter.hostId, nowMs);
-  // Once its replicas have left, nobody misses a host whose link still fails. So its link stays in doubt while it is avoided.
+  // Once a host's replicas have left, no leader notices that its link is still broken, but the host still cannot reach
+  // others. So while it is avoided, its complaints about healthy hosts are ignored.
   if (hasReported && reporter.isAvoided(nowMs) && !target.isAvoided(nowMs) && target.isolation === "") return;
   if (!isWorse(reporter, target, nowMs)) target.failureHistory.recordUnreachable(fromMs, nowMs, target.reportedMs);
 }
 
 /**
- * Both ends of a broken link miss each other. The one that more hosts miss is at fault, and of two equal ones always the
- * same, so that one link costs one host. A host that is known to be cut off misses everybody, also if nobody needs it.
+ * True if the reporter, and not the target, is to blame. The two ends of a broken link cannot reach each other. The end
+ * that more hosts cannot reach is at fault. A tie always goes to the same end, so that one broken link costs only one
+ * host. A host that is known to be cut off complains about everybody, even if nobody complains about it.
  */
 function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boolean {
   const isSuspect = (host: TrackedHost): boolean => host.fails(nowMs) || host.isolation !== "";
@@ -39,7 +41,7 @@ function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boo
   return more === 0 ? reporter.hostId > target.hostId : more > 0;
 }
 
-/** Updates which hosts are failing. Returns the hosts that lapse alike, if they are many. */
+/** Updates which hosts are failing. If many hosts fail in the same way, marks none and returns them instead. */
 export function updateFailingHosts(
   hosts: readonly TrackedHost[],
   timing: DetectTiming,
@@ -57,10 +59,12 @@ export function updateFailingHosts(
     for (const host of unsteady) host.excuse(nowMs);
     return unsteady.map(({ hostId }) => hostId);
   }
-  // The hosts of a bad release do not crash in step. Those that have crashed once may be about to do it again.
+  // The hosts of a bad release do not all crash at the same time. Those that have crashed once may be about to crash
+  // again.
   const crashed = members.filter(({ failureHistory }) => nowMs - failureHistory.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
-  // An isolated host was believed until its isolation was known.
+  // The complaints of an isolated host were recorded before its isolation was known. They alone must not mark a host as
+  // failing.
   const isolated = new Set(troubled.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
   for (const host of troubled.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
     const reportedBy = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.reportedBy(nowMs);
@@ -69,7 +73,9 @@ export function updateFailingHosts(
   return [];
 }
 
-/** Hosts that are simply dead are the matter of the outage rule, and count on neither side. */
+/**
+ * Hosts that are simply dead are handled by the outage rule (outage.ts), and count neither as affected nor as healthy.
+ */
 function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): boolean {
   if (some.length < 2) return false;
   const affected = new Set(some);

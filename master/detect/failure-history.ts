@@ -1,14 +1,17 @@
 /**
- * The recent lapses of one host: its crashes, and the times in which its peers missed it. They say how much the host has
- * served lately, which its last report does not. All times are of the effective clock.
+ * The recent failures of one host: its crashes, and its outages, in which its peers could not reach it. They show how
+ * reliable the host has been recently, which its last report does not. All times are on the effective clock.
  */
 import type { DetectTiming } from "./timing.js";
 
 /** Number of crashes within the window that make a crash loop. */
 const CRASHES_MIN = 3;
-/** Beside its longest absence, a host must have been missed for this part of `downMs`: one failure is no habit. */
+/**
+ * Apart from its longest outage, a host must have been unreachable for this fraction of `downMs`. A single outage must
+ * not mark a host as failing.
+ */
 const REPEATED_PART = 1 / 4;
-/** Older lapses are dropped beyond this number. Even with it, a host fails. */
+/** Older failures are dropped beyond this number. This many are enough to mark a host as failing. */
 const KEPT_MAX = 1_024;
 
 interface Crash {
@@ -24,7 +27,7 @@ interface Absence {
   reportingMs: number;
 }
 
-/** The lapses within the window. */
+/** The failures within `failureWindowMs`. */
 export interface FailureSummary {
   readonly crashes: number;
   readonly absences: number;
@@ -35,7 +38,7 @@ export class FailureHistory {
   readonly #timing: DetectTiming;
   #crashes: Crash[] = [];
   #absences: Absence[] = [];
-  /** Earlier lapses do not count against this host. */
+  /** Failures before this time do not count against this host. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
   /** Beginning of the first crash after a time without any. */
   #crashingSinceMs = 0;
@@ -44,7 +47,7 @@ export class FailureHistory {
     this.#timing = timing;
   }
 
-  /** End of the last lapse. */
+  /** The end of the last crash or outage. */
   get lastMs(): number {
     return Math.max(this.lastCrashMs, this.lastMissedMs);
   }
@@ -71,8 +74,9 @@ export class FailureHistory {
   }
 
   /**
-   * A peer has heard nothing from the host in this time. `reportedMs`: the host's last report. Peers take turns as
-   * witnesses, so a gap between two of them belongs to the absence unless the host has reported.
+   * Records that a peer has heard nothing from the host in this period. `reportedMs` is the time of the host's last
+   * report. Different peers report one outage at different times, so a gap between their reports belongs to the outage
+   * unless the host has reported in it.
    */
   recordUnreachable(fromMs: number, toMs: number, reportedMs: number): void {
     const last = this.#absences.at(-1);
@@ -91,12 +95,15 @@ export class FailureHistory {
     if (last !== undefined && nowMs - last.toMs <= suspectMs) last.reportingMs += Math.min(sinceMs, suspectMs);
   }
 
-  /** The lapses until now had a cause outside this host. They still show how widespread that cause is. */
+  /**
+   * Records that the failures so far had a cause outside this host. They are kept, because they show how widespread
+   * that cause is.
+   */
   excuse(nowMs: number): void {
     this.#excusedUntilMs = nowMs;
   }
 
-  /** The lapses until now were planned, or an operator has removed their cause. */
+  /** Deletes the failures so far, because they were planned or an operator has removed their cause. */
   forget(nowMs: number): void {
     this.#crashes = [];
     this.#absences = [];
@@ -108,7 +115,10 @@ export class FailureHistory {
     return { crashes: crashes.length, absences: lengths.length, missedMs: sumOf(lengths) };
   }
 
-  /** True if the host has had more than one lapse, or a lasting one while it ran, and the last one is recent. */
+  /**
+   * True if the host has had more than one failure, or a long outage while it was running, and the last failure is
+   * recent.
+   */
   isUnsteady(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;
     if (nowMs - this.lastMs > steadyMs) return false;
@@ -116,7 +126,7 @@ export class FailureHistory {
     return crashes.length > 1 || repeatedMs >= (downMs * REPEATED_PART) / 2 || reportingMs >= downMs / 2;
   }
 
-  /** True if the host has kept crashing, or has been missed by its peers, for as long as a dead host is waited for. */
+  /** True if the host has kept crashing, or has been unreachable for its peers, for a total of `downMs`. */
   isFailing(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;
     if (nowMs - this.lastMs > steadyMs) return false;

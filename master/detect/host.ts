@@ -38,17 +38,18 @@ export class TrackedHost {
   /** Number of interruptions of the clock at `baseMs`. */
   gaps: number;
   /**
-   * A host that is Down stays Down until it reports: its leaders stop missing it as soon as its replicas are replaced.
+   * A host that is Down stays Down until it reports, because leaders stop reporting it as unreachable once its replicas
+   * are replaced.
    */
   downLatched = false;
   stopping = false;
-  /** Hosts that leaders on this host miss, from its last report. */
+  /** The hosts that leaders on this host cannot reach, according to its last report. */
   missing: ReadonlySet<Target> = new Set();
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
-  /** The lines to these contacts. */
+  /** The round-trip times to these contacts. */
   roundTrips: ReadonlyMap<HostId, RoundTrip> = new Map();
-  /** Effective time since which this start has been reporting without a long silence. */
+  /** Effective time since which this process has been reporting without a long silence. */
   steadySinceMs: number;
   state: HostState = "Unknown";
   sinceMs: number;
@@ -58,7 +59,7 @@ export class TrackedHost {
   reporting = false;
   /** See HostView. Only a report resets it, a restarted timeout does not. */
   longSilent = false;
-  /** The last result of asking the host directly, since the host's last report. */
+  /** The result of the last API probe since the host's last report. */
   apiProbe: ApiProbe | undefined;
   /** Value of the label `machine` in its last report; empty = none. */
   machine = "";
@@ -77,16 +78,19 @@ export class TrackedHost {
   readonly failureHistory: FailureHistory;
   /** Effective time of its last report. A restarted timeout does not change it. */
   reportedMs = Number.NEGATIVE_INFINITY;
-  /** Until this time it was absent on purpose, so its peers had a good reason to miss it. */
+  /** Until this time the host was stopped on purpose, so being unreachable does not count against it. */
   expectedFromMs = Number.NEGATIVE_INFINITY;
   /** Known on every master, unlike `registered`. */
   inMaintenance = false;
-  /** When each peer last said that it misses this host. */
+  /** When each peer last reported that it cannot reach this host. */
   readonly missedBy = new Map<HostId, number>();
   readonly #timing: DetectTiming;
   /** How often in a row it was Down or failing, so that its replicas were replaced. */
   #failures = 0;
-  /** Grows with `#failures`. From 2 on the host is avoided: at its second time Down, or at once if it keeps failing. */
+  /**
+   * Grows with `#failures`. The host is avoided from 2 on: when it is Down for the second time, or immediately if it
+   * keeps failing.
+   */
   #penalty = 0;
   #failsUntilMs = -1;
   #isolation = "";
@@ -132,8 +136,8 @@ export class TrackedHost {
     if (this.dataSetId === undefined || this.incarnation === undefined) return ACCEPTED;
     if (this.dataSetId !== info.dataSetId) {
       if (known?.dataSetId !== info.dataSetId) return ACCEPTED;
-      // Either this master heard a newer data set, and this report is from the old disk. Or it was away while another
-      // master registered the new one.
+      // Either this master has heard a newer data set, and this report is from the old disk. Or this master was away
+      // while another one registered the data set of this report.
       const overtaken = known.pastDataSets.includes(this.dataSetId);
       return overtaken ? ACCEPTED : stale(`data set ${this.dataSetId} was heard since`);
     }
@@ -165,7 +169,7 @@ export class TrackedHost {
   hear(info: NodeHostInfo, nowMs: number, gaps: number): void {
     const timing = this.#timing;
     const returned = this.heard && nowMs - this.baseMs > timing.disconnectedMs;
-    // A silence that the host has announced is no flapping.
+    // A silence that the host has announced does not count as flapping.
     if (returned && !this.stopping) this.#flap(nowMs);
     const restarted =
       this.dataSetId === info.dataSetId &&
@@ -208,11 +212,12 @@ export class TrackedHost {
     // Its peers need a moment to connect again.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
-    // If this master could not hear for a while, it may have missed the announcement.
+    // A restart without an announced stop is a crash, unless this master was cut off and may have missed the
+    // announcement.
     else if (this.heard && !this.inMaintenance) this.failureHistory.recordCrash(this.reportedMs, nowMs);
   }
 
-  /** The peers that have missed it lately. */
+  /** The peers that have recently reported this host as unreachable. */
   reportedBy(nowMs: number): HostId[] {
     for (const [hostId, atMs] of this.missedBy) if (nowMs - atMs > this.#timing.suspectMs) this.missedBy.delete(hostId);
     return [...this.missedBy.keys()];
@@ -228,7 +233,10 @@ export class TrackedHost {
     this.#isolation = why;
   }
 
-  /** True if it has been isolated for `downMs`. A link that works one way may leave no peer missing it. */
+  /**
+   * True if the host has been isolated for `downMs`. If its link works in one direction, no leader may ever report it
+   * as unreachable.
+   */
   isCutOff(nowMs: number): boolean {
     return this.#isolation !== "" && !this.inMaintenance && nowMs - this.#isolatedSinceMs >= this.#timing.downMs;
   }
@@ -243,7 +251,7 @@ export class TrackedHost {
     return this.#penalty > 1 && nowMs < this.coolUntilMs;
   }
 
-  /** Must be called as long as its lapses are too many. */
+  /** Must be called at every tick while the host has too many recent failures. */
   fail(nowMs: number): void {
     const lastMs = this.failureHistory.lastMs;
     if (!this.fails(nowMs)) this.#countFailure(nowMs - this.coolUntilMs, 2);
@@ -263,7 +271,7 @@ export class TrackedHost {
     this.#penalty = Math.max(penaltyMin, isFirst ? 1 : this.#penalty + 1);
   }
 
-  /** Its recent crashes and absences; empty if there was at most one. */
+  /** Describes the host's recent crashes and outages; empty if there was at most one. */
   recentFailuresText(nowMs: number): string {
     if (!this.fails(nowMs) && !this.failureHistory.isUnsteady(nowMs)) return "";
     const { crashes, absences, missedMs } = this.failureHistory.summary(nowMs);
@@ -283,7 +291,7 @@ export class TrackedHost {
     return failureHistory === "" ? avoided : `${failureHistory}, so its leaders and replicas must leave; ${avoided}`;
   }
 
-  /** Its lapses had a cause outside this host. */
+  /** Records that the host's failures had a cause outside this host. */
   excuse(nowMs: number): void {
     this.failureHistory.excuse(nowMs);
     if (this.isAvoided(nowMs)) this.coolUntilMs = -1;
@@ -292,7 +300,7 @@ export class TrackedHost {
     this.#failsUntilMs = -1;
   }
 
-  /** A maintenance wipes out the failures before it and within it, because the host was probably repaired. */
+  /** A maintenance clears the failures before and during it, because the host was probably repaired. */
   setMaintenance(isOn: boolean, nowMs: number): void {
     if (isOn === this.inMaintenance) return;
     this.inMaintenance = isOn;

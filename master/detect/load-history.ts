@@ -30,8 +30,8 @@ function sampleOf(load: HostLoad): Sample {
 }
 
 /**
- * The weight of a time of writes in a mean. A host may have measured a time although its rate is 0: the rate is
- * rounded, and counts only the shards that the host leads.
+ * The weight of a write latency in a mean. It is never 0, because a host may measure a latency although its rate is 0:
+ * the rate is rounded, and counts only the shards that the host leads.
  */
 export function writeWeight(writesPerSecond: number): number {
   return Math.max(writesPerSecond, 0.01);

@@ -1,10 +1,11 @@
 /**
- * Limits repairs in a large outage. If many hosts are silent at once, this master is probably isolated, or the
+ * Limits repairs in a large outage. If many hosts are silent at the same time, this master is probably isolated, or the
  * cause is temporary. If some are silent, only a few repairs run at a time. If half of them are (a third if there are
  * ten or more hosts), masters only observe, unless an operator acknowledges the loss.
  *
- * Invariant: the hold follows from the present. It ends when fewer have been silent for `downMs`, as a new master would
- * not hold back then, and sooner if 90 % are back.
+ * Invariant: the hold depends on the current state, and cannot outlast it for long. It ends when the silent hosts have
+ * been below the threshold for `downMs`, because a new master would not hold back then either. It ends sooner if 90 %
+ * are back.
  */
 import type { DetectTiming } from "./timing.js";
 

@@ -1,6 +1,6 @@
 /**
- * The round trip of the line between two hosts. Lost packets and busy event loops make what a host measures longer, often
- * for many reports in a row. So the shortest of a whole period stands for the line.
+ * The round-trip time between two hosts. Lost packets and busy event loops inflate a host's measurements, often for
+ * many reports in a row. So the shortest measurement of a whole period is taken as the link's round-trip time.
  */
 import type { PeerContact } from "../../shared/types/control.js";
 
@@ -10,7 +10,7 @@ const PERIOD_REPORTS = 60;
 export interface RoundTrip {
   /** The shortest round trip since the last complete period began; 0 during the first period. */
   readonly roundTripMicros: number;
-  /** The measurements of the present period, and the shortest of them. */
+  /** The number of measurements in the current period, and the shortest of them. */
   readonly reports: number;
   readonly shortest: number;
 }

@@ -12,14 +12,17 @@ import {
 } from "../../shared/config/timing.js";
 
 export interface DetectTiming extends ControlTiming {
-  /** Maximum time for which a new leader waits for reports: hosts that are gone must not stop repairs for good. */
+  /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
    * A longer gap in the event loop is excluded from the effective clock. `tick` must be called at least twice as
    * often.
    */
   readonly loopLagMs: number;
-  /** Maximum time in which a probe must return through the bus. After that, this master counts as deaf. */
+  /**
+   * Maximum time in which a probe must return through the bus. After that, this master assumes that it receives no
+   * messages.
+   */
   readonly probeTimeoutMs: number;
   /**
    * After a longer interruption of the bus connection this master only observes for `reconnectQuietMs`, because the
@@ -44,11 +47,14 @@ export interface DetectTiming extends ControlTiming {
    * after the host has been healthy for as long.
    */
   readonly failCoolMaxMs: number;
-  /** The crashes and absences of a host within this time decide whether it is failing. */
+  /** The crashes and outages of a host within this time decide whether it is failing. */
   readonly failureWindowMs: number;
-  /** After this long without a crash or an absence, a host has stopped failing. */
+  /** After this long without a crash or an outage, a host has stopped failing. */
   readonly steadyMs: number;
-  /** Two running hosts either connect within this time or cannot: a connect timeout, a backoff and two reports. */
+  /**
+   * Two running hosts that have not connected within this time cannot connect. It covers a connect timeout, a backoff
+   * and two reports.
+   */
   readonly reachMs: number;
 }
 

@@ -5,13 +5,19 @@ import type { MasterView } from "../db/index.js";
 import type { RoundTrip } from "./round-trip.js";
 
 /**
- * Up: reports regularly. Restarted: Up, and started a moment ago. Suspect: its report is overdue, or it returned from a
- * silence a moment ago. Disconnected: silent for long, or for very long but no leader misses it. Down: silent for very
- * long and missed by leaders, so its replicas count as lost. Unknown: no report since this master started to listen.
- * Wiped: reports another data set than the registered one. Stopping, Maintenance, Removed: set by the host or an
- * operator. Refused: its directory is an old copy, or a copy of one in use. Cloned: it reports, and a second process
- * with its identity is refused. Isolated: it reports, but its peers cannot reach it. Failing: it reports, but has
- * kept failing lately (failing.ts), and gets no replicas for a while.
+ * - Up: the host reports regularly.
+ * - Restarted: it is Up, and started a moment ago.
+ * - Suspect: its report is overdue, or it returned from a silence a moment ago.
+ * - Disconnected: it has been silent for `disconnectedMs`, or for `downMs` without any peer reporting it as
+ *   unreachable.
+ * - Down: it has been silent for `downMs` and peers cannot reach it, so its replicas count as lost.
+ * - Unknown: there has been no report since this master started to listen.
+ * - Wiped: it reports another data set than the registered one.
+ * - Stopping, Maintenance, Removed: set by the host or an operator.
+ * - Refused: its directory is an old copy, or a copy of a directory in use.
+ * - Cloned: it reports, and a second process with its identity is refused.
+ * - Isolated: it reports, but its peers cannot reach it.
+ * - Failing: it reports, but has recently kept failing (failing.ts), and gets no replicas for a while.
  */
 export type HostState =
   | "Unknown"
@@ -49,8 +55,8 @@ export interface HostView {
   /** The last report is younger than the Suspect time, so its content is current. */
   readonly fresh: boolean;
   /**
-   * Not fresh, but not known to be silent either: it was reporting, and this master has not listened in vain for the
-   * Disconnected time since then, or since its own link came back.
+   * The host is not fresh, but not known to be silent either. It was reporting, and this master has listened for less
+   * than `disconnectedMs` since then, or since its own link came back.
    */
   readonly unheard: boolean;
   /**
@@ -59,9 +65,11 @@ export interface HostView {
   readonly longSilent: boolean;
   /** It keeps crashing, freezing or losing its links, whatever its state at this moment. Its replicas must leave. */
   readonly fails?: boolean;
-  /** It has crashed or was missed more than once lately, but not necessarily so much that it fails. */
+  /**
+   * It has recently crashed or been unreachable more than once, but not necessarily often enough to count as failing.
+   */
   readonly isUnsteady?: boolean;
-  /** Effective time at which its last series of crashes began; undefined if it had none lately. */
+  /** Effective time at which its last series of crashes began; undefined if it had none recently. */
   readonly crashingSinceMs?: number | undefined;
   /** Effective time at which it came back from the last crash of that series. */
   readonly lastCrashMs?: number | undefined;
@@ -81,7 +89,7 @@ export interface HostView {
   readonly unreachableForPeers: boolean;
   /** It has connections with peers in both directions, or no peer tries to connect (as with older versions). */
   readonly reached: boolean;
-  /** The lines to the few hosts that it probes. */
+  /** The round-trip times to the few hosts that it probes. */
   readonly roundTrips?: ReadonlyMap<HostId, RoundTrip>;
   readonly reason: string;
 }

@@ -1,7 +1,7 @@
 /**
- * Carries out the handovers that the plan wants of leaders whose hosts get no requests over NATS
- * (master/plan/repair/cut-off-leaders.ts), on their API ports. They need no fence: a late transfer costs an election's time,
- * and changes no member.
+ * Sends the leader transfers that the plan wants from hosts that receive no requests over NATS
+ * (master/plan/repair/cut-off-leaders.ts) to their API ports. These requests need no fence: a late transfer only costs
+ * the time of an election, and changes no member.
  */
 import type { ClientAccess } from "../../shared/access/index.js";
 import { HostClient } from "../../shared/client/index.js";

@@ -1,9 +1,10 @@
 /**
- * Begins the scheduled backups on the leading master. Shard 0 records up to which time the schedule is done, so a time
- * at which no master led is made up by the next leader. Below feature level 4 a master only knows its own term.
+ * Starts the scheduled backups on the leading master. Shard 0 records up to which time the schedule is done, so the
+ * next leader catches up on a backup that was due while no master led. Below feature level 4, a master only knows about
+ * its own term.
  *
- * Invariants: however many times were missed, one backup makes up for them. A backup whose master ends is begun once
- * more, not again and again, because the backup may be what ends the masters.
+ * Invariants: one backup makes up for any number of missed ones. If the master exits during a backup, the backup is
+ * started once more but not repeatedly, because it may be what crashes the masters.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -15,7 +16,10 @@ import type { PlanView } from "../plan/index.js";
 import { nextTime } from "./cron.js";
 import type { Master } from "./master.js";
 
-/** How long a new leader waits for all shards before it makes up a backup without some. Hosts may start later. */
+/**
+ * How long a new leader waits for all shards before it makes a missed backup without some of them. Hosts may start
+ * later.
+ */
 const SHARDS_WAIT_MS = 600_000;
 /** A schedule that is done further into the future than this was recorded by a wrong clock. */
 const CLOCKS_DIFFER_MS = 300_000;
@@ -28,7 +32,7 @@ export class BackupSchedule {
   readonly #options: ScheduledBackup;
   /** The last time at which this master did not lead. */
   #followedAtMs: number;
-  /** What this master has done in its term, even if shard 0 has not taken it. */
+  /** How far this master has completed the schedule in its term, even if shard 0 has not recorded that yet. */
   #doneUntilMs = 0;
   #next = { afterMs: -1, atMs: 0 };
   #working: Promise<void> | undefined;
@@ -44,7 +48,9 @@ export class BackupSchedule {
     return this.#options.expression;
   }
 
-  /** The first scheduled time whose backup has not ended. It is in the past while that one runs, or is missed. */
+  /**
+   * The first scheduled time whose backup has not ended. It is in the past while that backup runs, or if it was missed.
+   */
   get dueAtMs(): number {
     const afterMs = this.#record().doneUntilMs;
     if (afterMs !== this.#next.afterMs) this.#next = { afterMs, atMs: nextTime(this.expression, afterMs) };
@@ -104,24 +110,24 @@ export class BackupSchedule {
     if (doneUntilMs !== store.view().backups.schedule.doneUntilMs) await this.#finish(doneUntilMs);
     const { dueAtMs } = this;
     if (nowMs < dueAtMs || backups.isBusy) return;
-    // A former leader has completed it after all.
+    // A previous leader did complete the backup.
     if (isBegun && (backups.history.lastComplete?.startedAtMs ?? 0) >= dueAtMs) return await this.#finish(nowMs);
     const isMissed = nextTime(this.expression, Math.max(doneUntilMs, this.#followedAtMs)) > nowMs;
     if (isMissed && !this.#canMakeUp(view, nowMs)) return;
     await this.#save(isBegun ? { doneUntilMs: nowMs, isBegun: false } : { doneUntilMs, isBegun: true });
     if (isMissed) this.#env.logger.info({ dueAtMs }, "a scheduled backup was missed, and is made now");
-    // A backup of an operator has begun meanwhile. The next poll waits for it.
+    // An operator has started a backup in the meantime. The next poll waits for it.
     if (backups.isBusy) return await this.#save({ doneUntilMs, isBegun });
     await this.#backUp();
     const endMs = this.#nowMs();
     if (nextTime(this.expression, nowMs) <= endMs) {
       this.#env.logger.warn({ tookMs: endMs - nowMs }, "a scheduled backup is skipped, because the last one still ran");
     }
-    // What this master has seen fail after it lost the leadership is left to the next leader.
+    // If this master has lost the leadership, the backup may have failed for that reason, so the next leader decides.
     if (loop.fence !== undefined) await this.#finish(endMs);
   }
 
-  /** Rebuilt masters may lack shards, and their backup could push out the backup that is being restored. */
+  /** Rebuilt masters may not know all shards yet, and their backup could cause the one being restored to be pruned. */
   #canMakeUp({ db, reports, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;
     const current = new CurrentReports({ detector, reports });

@@ -3,11 +3,11 @@
  * not act:
  *
  * - The deployment is not initialised. Before the first leader commits the deployment id, it asks on the bus for other
- *   masters, and calls all hosts to report. If another master leads this deployment, or a host has obeyed one, this is
- *   a second bootstrap, and it is refused. The question is answered when hosts have reported that they never obeyed a
- *   master, and nobody has objected within ANSWER_MS. Without any host the leader waits for `listenMs`.
- * - A host objects after such an early answer, but within `listenMs`: it was reconnecting, or its version does not know
- *   the call.
+ *   masters, and asks all hosts to report. If another master leads this deployment, or a host has obeyed one, this is a
+ *   second bootstrap, and it is refused. The leader proceeds when hosts have reported that they never obeyed a master,
+ *   and nobody has objected within ANSWER_MS. Without any host, it waits for `listenMs`.
+ * - A host objects after the leader has proceeded, but within `listenMs`: it was reconnecting, or its version does not
+ *   know the roll call.
  * - A host has obeyed a master with a higher fence (lineage, term): there is another set of masters, or shard 0 was
  *   restored from an older state.
  * - Shard 0 was rebuilt with a new membership (`drumline master recover`), and no operator has confirmed its state yet.
@@ -56,7 +56,7 @@ export class BootstrapGuard {
     this.#options = options;
   }
 
-  /** True from the question until `listenMs` have passed. */
+  /** True for `listenMs` after this master has asked for other masters. */
   get isListening(): boolean {
     const { env, listenMs } = this.#options;
     return this.#sinceMs !== undefined && env.now() - this.#sinceMs < listenMs;
@@ -87,7 +87,7 @@ export class BootstrapGuard {
     bus.publish(rollCallSubject(deploymentId), ROLL_CALL);
   }
 
-  /** The objection of one of these hosts against a bootstrap; empty = there is none. */
+  /** Returns why one of the hosts that `counts` accepts rules out a bootstrap; empty if none does. */
   #objection(counts: (hostId: string) => boolean): string {
     const heard = this.#highestObeyed(counts);
     if (heard === undefined) return "";
@@ -98,7 +98,8 @@ export class BootstrapGuard {
 
   /** Why masters with this fence must only observe; empty = they may act. */
   whyObserveOnly(db: MasterView, own: Fence): string {
-    // These masters have sent requests only to registered hosts.
+    // These masters have sent requests only to registered hosts, so an unregistered host must have obeyed other
+    // masters.
     if (this.isListening) this.#lateRefusal ||= this.#objection((hostId) => !db.hosts.has(hostId));
     else this.stop();
     if (this.#lateRefusal !== "") return this.#lateRefusal;

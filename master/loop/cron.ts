@@ -40,7 +40,7 @@ export function nextTime(expression: string, afterMs: number): number {
   return Math.min(...expressionsOf(expression).map((one) => nextOf(one, afterMs)));
 }
 
-/** A reading of the local clock is written as the time at which a clock in UTC shows the same. */
+/** Returns the local time as a timestamp: the instant at which a UTC clock shows what the local clock shows at `ms`. */
 function readingAt(ms: number): number {
   return ms - new Date(ms).getTimezoneOffset() * MINUTE_MS;
 }
@@ -68,7 +68,7 @@ function nextOf(expression: string, afterMs: number): number {
   }
 }
 
-/** When a minute of the local clock begins. */
+/** The instants at which this local minute begins. Daylight saving can make it occur twice, or not at all. */
 function timesOf(reading: number, isRepeated: boolean): number[] {
   const byOffsetAt = (ms: number): number => reading - (readingAt(ms) - ms);
   const [before, after] = [byOffsetAt(reading - DAY_MS), byOffsetAt(reading + DAY_MS)];

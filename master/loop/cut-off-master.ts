@@ -1,7 +1,7 @@
 /**
- * A leading master that cannot hear the hosts repairs nothing, and one whose link keeps failing begins every timeout
- * again. Raft would let it lead for ever, so it hands over to the next master in turn. If no master can hear, the
- * leadership circles slowly, which costs nothing: none of them could act.
+ * A leading master that receives no reports repairs nothing, and one whose link keeps failing restarts every timeout.
+ * Raft would let it lead forever, so it transfers the leadership to the next master in turn. If no master receives
+ * reports, the leadership rotates slowly, which costs nothing because none of them could act.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -18,7 +18,10 @@ export interface CutOffMasterOptions {
 export class CutOffMaster {
   readonly #options: CutOffMasterOptions;
   #deafAtMs = Number.NEGATIVE_INFINITY;
-  /** Last time at which this master did not lead, or had heard without a break for long enough to find a dead host. */
+  /**
+   * The last time at which this master was not the leader, or had been receiving reports for long enough to detect a
+   * dead host.
+   */
   #usefulAtMs: number;
 
   constructor(options: CutOffMasterOptions) {

@@ -96,8 +96,9 @@ export class EventDetector {
   }
 
   /**
-   * Masters that restart do not know how long a host has been silent, and after a power cut they would wait for it in
-   * vain. Each silence is recorded once, so that an operator can undo it. Hosts without members never count anyway.
+   * Records hosts that have long been silent as lost. Restarted masters do not know how long a host has been silent,
+   * and after a power cut they would wait for it in vain. Each silence is recorded only once, so that an operator can
+   * undo the record. Hosts without members are never waited for anyway.
    */
   #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
     if (!detector.mayPlan || observeOnly !== "") return [];

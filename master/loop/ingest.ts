@@ -1,6 +1,6 @@
 /**
  * Receives messages from the bus: full reports, deltas, results, and discovery requests. Every master processes all of
- * them, so that a new leader is up to date at once, but only the leader replies. Invalid messages are counted and
+ * them, so that a new leader is immediately up to date, but only the leader replies. Invalid messages are counted and
  * dropped; they never throw.
  */
 import type { Bus, BusMessage, BusSubscription } from "../../shared/bus/port.js";
@@ -51,7 +51,7 @@ export interface IngestOptions {
   readonly snapshotRate: () => number;
   /** The feature level in force, which every reply carries. */
   readonly featureLevel: () => number;
-  /** Called when an accepted report has changed the image. */
+  /** Called when an accepted report has changed the report store. */
   readonly onReport: () => void;
   readonly apiAddresses: () => readonly string[];
   /** Called for an accepted report whose signature is missing or not valid. */
@@ -77,7 +77,7 @@ export class Ingest {
   #malformed = 0;
   /** Hosts that were asked for missing data, with the time of the request. */
   readonly #pulls = new Map<HostId, number>();
-  /** Hosts whose deltas do not match the image, because earlier data is missing. */
+  /** Hosts whose deltas do not match the report store, because earlier data is missing. */
   readonly #incomplete = new Set<HostId>();
   /** Reports that are not read yet. Those of a host must be processed in their order, whatever their size. */
   readonly #waiting: Sliced<void>[] = [];
@@ -96,8 +96,8 @@ export class Ingest {
   }
 
   /**
-   * The highest feature level that hosts allow of which the image has no report yet, because they have sent only deltas
-   * in the last `withinMs`.
+   * The highest feature level allowed by the hosts that have sent only deltas, and no full report, in the last
+   * `withinMs`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
     return this.#options.env.now() - this.#olderUnreportedMs < withinMs ? HOSTS_LEVEL_MIN - 1 : FEATURE_LEVEL;
@@ -246,8 +246,8 @@ export class Ingest {
   }
 
   /**
-   * A host that learns of its removal gives up its directory forever. So it is told only when no shard needs it: until
-   * then its replicas count in their quorums.
+   * A host that learns of its removal never uses its directory again. So it is told only when no shard needs it,
+   * because until then its replicas count in their quorums.
    */
   #refusalOf(hostId: HostId, verdict: ReportVerdict): ReportReply["refusal"] {
     const { detector, reports, membersOn } = this.#options;

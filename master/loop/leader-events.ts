@@ -1,7 +1,7 @@
 /**
  * Records the leader transfers that the masters start by themselves. A new host can attract thousands of leaderships,
- * and their events would push all others out of the history. So the first transfer is recorded at once, and those that
- * follow within a period share one event.
+ * and their events would flood the event log. So the first transfer is recorded immediately, and those that follow
+ * within a period share one event.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
@@ -29,7 +29,7 @@ export class LeaderEvents {
     for (const action of actions) {
       if (action.kind !== "request" || action.request.action.kind !== "transferLeader") continue;
       const { shardId, hostId, reason } = action;
-      // Orders of operators and operations have events of their own.
+      // Admin requests and operations have their own events.
       if (requestedLeaders?.has(shardId) === true || db.shards.get(shardId)?.operationId !== 0) continue;
       const key = `${shardId} ${hostId}`;
       planned.add(key);

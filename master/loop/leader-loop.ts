@@ -82,7 +82,10 @@ const GATHER_MS = 20;
  * the plan if that was longer. A leader of very many shards needs the pauses to read reports.
  */
 const REST = 4;
-/** The same after a plan that has advanced operations. Each operation needs about ten cycles, so the pauses set its pace. */
+/**
+ * The same factor after a plan that has advanced operations. Each operation needs about ten cycles, so the pauses set
+ * its pace.
+ */
 const REST_WHILE_ADVANCING = 1;
 /** Pause between the cycles of a first leader that waits for the end of its bootstrap guard. */
 const FOUNDING_MS = 100;
@@ -180,7 +183,7 @@ export class LeaderLoop {
   }
 
   #restMs(): number {
-    // Each cycle publishes the new hosts to all hosts.
+    // Cycles are kept rare while reports are read, because each one publishes the new hosts to all hosts.
     if (this.#intake.isOn) return this.#options.cycleMs;
     if (this.#plansAgainSoon) return GATHER_MS;
     if (this.#isFounding()) return FOUNDING_MS;
@@ -296,7 +299,10 @@ export class LeaderLoop {
     };
   }
 
-  /** The first look at all shards of a large deployment takes a second, for which no plan waits. */
+  /**
+   * The first check of all shards takes a second in a large deployment, so it runs in the background and no plan waits
+   * for it.
+   */
   #watchSpread({ db }: PlanView): void {
     const { slicer, env } = this.#options;
     this.#spreading ??= slicer
@@ -346,7 +352,7 @@ export class LeaderLoop {
     this.#notInitialised = bootstrapGuard.whyNotInitialised();
     if (this.#notInitialised !== "") return;
     await store.commit({ kind: "initDeployment", deploymentId, atMs: env.wallClockMs() });
-    // Until now no report was answered, and the hosts still wait for that.
+    // No report has been answered so far, so ask the hosts to report again now.
     bootstrapGuard.callRoll();
   }
 
@@ -360,8 +366,8 @@ export class LeaderLoop {
   }
 
   /**
-   * The level can never be lowered. So it is not raised while operators pause changes: they can still return to the
-   * older version.
+   * The level can never be lowered. So it is not raised while the scheduler is paused, which lets operators still roll
+   * back.
    */
   async #raiseFeatureLevel(view: PlanView): Promise<void> {
     const { db, observeOnly } = view;

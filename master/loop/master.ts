@@ -66,7 +66,7 @@ export interface MasterOptions {
   readonly raftAddress: string;
   /** The configured initial masters, in the order of their ids. */
   readonly members: readonly MasterMember[];
-  /** Number of masters that spares keep up, where it is not that of `members`. */
+  /** The number of masters that spares maintain. Default: the number of `members`. */
   readonly wanted?: number;
   /**
    * Asks the running masters for the state of shard 0; undefined: none answers. It gets the replicas that have data in
@@ -82,11 +82,14 @@ export interface MasterOptions {
    */
   readonly assumeNew?: boolean | undefined;
   /**
-   * The bus connects this master with one host of its own process, and with nobody else. So it does not listen for
-   * other masters before it founds the deployment, nor wait for the clocks of other hosts.
+   * The bus connects this master only with one host in its own process. So the master neither listens for other masters
+   * before it creates the deployment, nor waits for the clocks of other hosts.
    */
   readonly isAlone?: boolean;
-  /** The move of this master that the caller confirms with `confirmMove`, so that no operator is asked to review it. */
+  /**
+   * Set if this master has moved to another address. The caller confirms the move with `confirmMove`, so no operator
+   * has to review it.
+   */
   readonly move?: Move | undefined;
   readonly timing: DetectTiming;
   /** The setting `removeDownAfter`. Default: 0, which removes no host. */
@@ -278,7 +281,7 @@ export class Master {
     return await this.beginBackup(backupOptions).ended;
   }
 
-  /** Like `backup`, but returns at once. */
+  /** Like `backup`, but returns immediately. */
   beginBackup(backupOptions: BackupOptions): BackupOperation {
     return this.backups.beginInDirectory(backupOptions);
   }

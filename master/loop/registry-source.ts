@@ -1,8 +1,8 @@
 /**
  * Builds the registry that hosts and clients cache: which replica is on which host. It combines shard 0 with the
- * leaders' reports. Every host receives every message, so the registry is published in parts: hosts that joined, moved
- * or restarted and shards with open operations at once, and everything else in rotation. A small deployment fits into
- * one part.
+ * leaders' reports. Every host receives every message, so the registry is published in parts. Hosts that joined, moved
+ * or restarted, and shards with open operations, are published immediately, and everything else in rotation. A small
+ * deployment fits into one part.
  */
 import type { RegistryShard, RegistryView } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -25,7 +25,7 @@ const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
 /** Limits urgent changes to about the rate of the rotation. */
 const SHARDS_PER_NEWS = 128;
-/** Clients take further keyspaces in creation for ones that do not exist. */
+/** If more keyspaces than this are being created, clients treat the others as nonexistent. */
 const CREATING_MAX = 256;
 const SHARDS_PER_PAGE = 1_000;
 /** Maximum range of ids per page, as most ids in it may have no shard. */
@@ -101,7 +101,7 @@ export class Registry {
     return added.flatMap(({ shardId, children }) => [shardId, ...children.map((child) => child.shardId)]);
   }
 
-  /** A copy appears, changes its name and replaces a deleted keyspace without any operation. */
+  /** A restored keyspace appears, is renamed and replaces a deleted keyspace without any operation. */
   #ofChangedKeyspaces(db: MasterView): ShardId[] {
     const now = new Set(db.keyspaces.values());
     const before = this.#keyspaces ?? now;
@@ -128,7 +128,7 @@ export function registryPage(source: RegistrySource, afterShardId: ShardId): Reg
 
 type Head = Pick<RegistryView, "revision" | "creatingKeyspaces" | "defaultKeyspace">;
 
-/** What every part of the registry has. */
+/** The fields that every part of the registry has. */
 function headOf(db: MasterView): Head {
   const creating = [...db.keyspaces.values()].filter(({ ranges }) => ranges.some(({ shardId }) => shardId === 0));
   const defaultKeyspace = defaultKeyspaceOf(db);

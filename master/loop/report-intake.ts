@@ -1,8 +1,8 @@
 /**
- * Tells whether a new leader of a large deployment is still reading the first full reports of its hosts. It plans no
- * shard then: each plan would examine all of them in vain, for seconds, and the reports would wait.
+ * Detects whether a new leader of a large deployment is still reading the first full reports of its hosts. It plans no
+ * shard in that time: each plan would spend seconds on shards without reports, and delay the reports further.
  *
- * Invariant: this holds only while reports keep arriving, so a host that never sends one delays planning by at most
+ * Invariant: this lasts only while reports keep arriving, so a host that never sends one delays planning by at most
  * `suspectMs`.
  */
 import type { PlanView } from "../plan/index.js";

@@ -20,7 +20,9 @@ export interface ScheduleOptions {
 
 /** Half of the shortest period that an expression can have. */
 const POLL_MS = 500;
-/** Maximum delay of a comparison or a window. Later ones would add their load at a time that nobody has chosen. */
+/**
+ * A scrub or a balance window that is later than this is skipped. It would add load at a time that nobody has chosen.
+ */
 const LATE_MS_MAX = 3_600_000;
 
 /** Checks the settings that contain schedules. Throws DL_ERR_INVALID_CONFIG. */
@@ -75,7 +77,7 @@ function endOfWindow(expression: string, lengthMs: number, nowMs: number): numbe
   return startMs + lengthMs;
 }
 
-/** Returns a function that runs the task once if any of its times has come since the last call. */
+/** Returns a function that runs the task once if any of its scheduled times has passed since the last call. */
 function pollerOf(env: Env, schedule: string, expression: string, task: () => void): () => void {
   let fromMs = env.wallClockMs();
   let dueAtMs = nextTime(expression, fromMs);

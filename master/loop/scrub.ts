@@ -218,7 +218,8 @@ export class Scrubber {
       dataMembers(shard).map((member) => this.#ask(view, shardId, { ...member, index })),
     );
     const verdict = judge(answers);
-    // The others may agree, but an error of the application must not pass for a sound shard.
+    // The other replicas may agree, but a shard whose application failed to compute a hash must not be reported as
+    // healthy.
     const isHidden = verdict.kind === "equal" && answers.some(({ hasFailed }) => hasFailed === true);
     return { ...verdict, kind: isHidden ? "unchecked" : verdict.kind, index };
   }
@@ -238,8 +239,8 @@ export class Scrubber {
   }
 
   /**
-   * Reading takes as long as the data needs, and the host gives up if it makes no progress. A member that cannot be asked
-   * at all has no verdict, as it has no hash.
+   * There is no time limit, because the host itself gives up if reading makes no progress. A member that cannot be
+   * reached at all gets no verdict, just as it gets no hash.
    */
   async #awaitData(shardId: ShardId, { replicaId, hostId }: Member, index: Index): Promise<DataAnswer> {
     const { env, source } = this.#options;

@@ -1,7 +1,8 @@
 /**
- * Detects when this master itself cannot hear: the bus is down, a probe sent to itself is lost, or the event loop
- * stalled. It informs the detector, so that silent hosts are not blamed, and reports when the detector declares a host
- * Down. A master that does not hear itself, or hears only one machine, moves to another NATS server.
+ * Detects when this master itself receives no messages: the bus is down, a probe sent to itself is lost, or the event
+ * loop has stalled. It informs the detector, so that silent hosts are not blamed, and reports when the detector
+ * declares a host Down. A master whose probes do not return, or that receives reports from only one machine, moves to
+ * another NATS server.
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { ServerSearch } from "../../shared/bus/server-search.js";
@@ -30,7 +31,7 @@ const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
 /** Below the detector's `probeTimeoutMs`, so that a move which succeeds does not interrupt this master. */
 const MOVE_AFTER_PROBES = 3;
-/** Long enough for the hosts to try the other servers first: then they find this master where it is. */
+/** Long enough for the hosts to try the other servers first, so that they find this master before it moves. */
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;
 

@@ -1,6 +1,6 @@
 /**
- * Asks the hosts that are silent on NATS which replicas they run: on their API port, and through other hosts, because
- * the link from this master may be cut. The detector gets the results.
+ * Sends API probes: asks the hosts that are silent on NATS which replicas they run. It asks on their API port, and also
+ * through other hosts, because the link from this master may be broken. The detector gets the results.
  *
  * Invariants: an answer counts only if it has the id of the host and of the deployment. It is not a report: it keeps
  * masters from calling a quorum lost, giving up a replica or removing the host, and never causes an action.
@@ -28,7 +28,7 @@ export interface SilentHostsOptions {
 
 const RELAYS_MAX = 3;
 const OPEN_MAX = 32;
-/** An order of an operator waits this long for new answers. With very many silent hosts, earlier ones must do then. */
+/** An admin request waits this long for fresh answers. With very many silent hosts, it then uses earlier ones. */
 const ORDER_WAIT_MS = ASK_MS + RELAY_MS + 1_000;
 
 interface Question {
@@ -112,7 +112,7 @@ export class SilentHosts {
       this.#waiting.delete(hostId);
       this.#open.set(hostId, { ...question, abort });
       void this.#ask(question, abort.signal).then((apiProbe) => {
-        // Ends the ways that have not answered yet.
+        // Cancels the direct or relayed calls that have not answered yet.
         abort.abort();
         this.#open.delete(hostId);
         if (!this.#isClosed) this.#note(hostId, apiProbe);
@@ -157,8 +157,8 @@ export class SilentHosts {
 }
 
 /**
- * Hosts on different machines, other than that of `target` if possible, and first those that are known to run. `round`
- * varies the choice among equals.
+ * Chooses the hosts that relay a probe. It prefers hosts that are known to run, on different machines, and not on the
+ * machine of `target`. `round` varies the choice among equals.
  */
 function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number): HostRecord[] {
   const machineOf = ({ labels, hostId }: HostRecord): string => labels["machine"] ?? hostId;

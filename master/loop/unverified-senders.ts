@@ -1,6 +1,6 @@
 /**
- * Hosts and masters whose control messages had no valid signature lately. `drumline status` lists them, so that an
- * operator sees which processes `controlSignatures: require` would cut off. A forger can add any name to the list.
+ * Hosts and masters whose control messages have recently had no valid signature. `drumline status` lists them, so that
+ * an operator sees which processes `controlSignatures: require` would cut off. A forger can add any name to the list.
  */
 import type { BusMessage } from "../../shared/bus/port.js";
 import { deltaSubject, reportSubject, resultSubject } from "../../shared/bus/subjects.js";

@@ -1,12 +1,12 @@
 /**
  * Replaces a master that has lost its disk and waits at its address with an empty directory. An address belongs to one
- * member only, so the leader records the replacement in shard 0, removes the old member, and then adds a new one
- * without a vote. That one is promoted when it has caught up (master-members.ts).
+ * member only, so the leader records the replacement in shard 0, removes the old member, and then adds a non-voting
+ * one. The new member is promoted when it has caught up (master-members.ts).
  *
- * Invariants: the old member is removed only if it has been silent for `deadMs`, and the other voters have a live quorum
- * (`planRemove`). Its vote is lost anyway, so the masters survive afterwards whatever they survived before. Nothing
- * changes while the scheduler is paused or a recovery is unconfirmed. An address that an operator has removed is not
- * added again, because only a recorded replacement adds one.
+ * Invariants: the old member is removed only if it has been silent for `deadMs`, and the other voters have a live
+ * quorum (`planRemove`). Its vote is lost anyway, so the removal does not reduce the failures that the masters survive.
+ * Nothing changes while the scheduler is paused or a recovery is unconfirmed. An address that an operator has removed
+ * is not added again, because only a recorded replacement adds one.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -77,7 +77,10 @@ export class EmptyMasters {
     if (voters.includes(raftAddress)) this.#askedMs.set(raftAddress, env.now());
   }
 
-  /** On the leader: the addresses of voters at which a master has waited lately, after the voter was last heard. */
+  /**
+   * On the leader: the addresses of voters at which an empty master has recently been waiting, after the voter was last
+   * heard.
+   */
   list(): string[] {
     const { env, store } = this.#options;
     if (this.#askedMs.size === 0) return [];
@@ -105,7 +108,7 @@ export class EmptyMasters {
 
   /** On the leader: makes the changes that are due. A failure is retried in the next cycle. */
   async advance(): Promise<void> {
-    // Without a pause between the steps, in which a spare would be added for the same master.
+    // The steps follow each other without a pause. Otherwise a spare could be added for the same master in between.
     for (let step = this.#nextStep(); step !== undefined && this.#whyNot() === ""; step = this.#nextStep()) {
       try {
         await this.#carryOut(step);

@@ -19,7 +19,9 @@ export function levelOfAll(members: readonly Member[]): number {
   return levels.length === 0 ? 0 : Math.min(...levels);
 }
 
-/** `members` and `hostsLevel` must be read in the turn of the call, so that they are current. */
+/**
+ * `members` and `hostsLevel` must be read in the same turn of the event loop as this call, so that they are current.
+ */
 export async function raiseFeatureLevel(
   store: Pick<Store, "view" | "raiseFeatureLevel" | "commit">,
   members: readonly Member[],
@@ -35,7 +37,7 @@ export async function raiseFeatureLevel(
   await store.commit({ ...event, subject: "", text, atMs: wallClockMs });
 }
 
-/** Logs the hosts that hold the level back or are too old for it, when they change. */
+/** Logs the hosts that keep the level from rising or are too old for it, whenever that list changes. */
 export class VersionLog {
   readonly #logger: Pick<Logger, "warn">;
   #lines: readonly string[] = [];

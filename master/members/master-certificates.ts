@@ -1,6 +1,6 @@
 /**
- * When the certificates of the masters expire, and their warnings about access. The leader asks the others again and
- * again, to see changes.
+ * Tracks when the masters' certificates expire, and the masters' warnings about access. The leader polls the others to
+ * see changes.
  */
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { ExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
@@ -9,7 +9,7 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { MasterPeers } from "./master-peers.js";
 
 const ASK_MS = 10_000;
-/** After a master has not answered. A new leader has not heard all masters yet. */
+/** The shorter interval applies after a master has not answered. A new leader has not heard from all masters yet. */
 const ASK_AGAIN_MS = 2_000;
 
 export class MasterCertificates {
@@ -25,7 +25,7 @@ export class MasterCertificates {
   constructor(env: Env, mutualTls: MutualTls | undefined, peers: MasterPeers) {
     this.#env = env;
     this.#peers = peers;
-    // The replica of shard 0 has the metric.
+    // The replica of shard 0 already exports the expiry metric.
     this.#own = mutualTls && new ExpiryWatch(mutualTls, { ...env, metrics: noMetrics });
   }
 
@@ -45,7 +45,7 @@ export class MasterCertificates {
     return () => void this.#ports.delete(warning);
   }
 
-  /** The refused files and open ports of this master. */
+  /** This master's warnings about certificate files that it has refused, and about unprotected ports. */
   get warnings(): string[] {
     const all = [this.#own?.refusal, ...[...this.#ports].map((warning) => warning())];
     return all.filter((warning) => warning !== undefined);

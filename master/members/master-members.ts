@@ -74,12 +74,12 @@ export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
   return isHeard(progress) && info.commit - (progress?.match ?? 0) <= LAG_MAX;
 }
 
-/** On the leader: for how long it has not heard this master. The time begins again with each leadership. */
+/** On the leader: how long it has not heard from this master. The time starts again with each leadership. */
 export function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
   return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
 }
 
-/** On the leader: true if this master without a vote answers, or may still be starting. */
+/** On the leader: true if this non-voting master answers, or may still be starting. */
 export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
   return silentMs(info, replicaId) < JOIN_MS;
 }
@@ -176,7 +176,7 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
   return { replicaId, needed: true, plan };
 }
 
-/** On the leader: transfers its leadership to the next voter that it hears, in the order of ids, and returns that one. */
+/** On the leader: transfers the leadership to the next reachable voter in the order of ids, and returns that voter. */
 export async function transferToNextMaster(store: Store): Promise<ReplicaId | undefined> {
   const { progress, membership, replicaId } = store.info();
   const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));

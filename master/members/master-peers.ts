@@ -1,4 +1,6 @@
-/** Calls from the leading master to the other masters, for what each has on its own machine: backups, certificates. */
+/**
+ * Calls from the leading master to the other masters, about what each has on its own machine: backups and certificates.
+ */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { Connection } from "../../shared/client/hosts/connection.js";
 import { HostLink, limitOf } from "../../shared/client/hosts/host-link.js";
@@ -27,7 +29,7 @@ export class MasterPeers {
     this.#credentials = credentials;
   }
 
-  /** Asks all other masters at once. The promises never reject. */
+  /** Asks all other masters concurrently. The promises never reject. */
   askEach<Request, Reply>(
     method: Method<Request, unknown, never, Reply, false>,
     request: Request,
@@ -35,7 +37,7 @@ export class MasterPeers {
     return this.others().map((master) => this.ask(master, method, request));
   }
 
-  /** A master that the leader does not hear in shard 0 is not waited for. Never rejects. */
+  /** Fails immediately for a master that the leader of shard 0 cannot reach. Never rejects. */
   async ask<Request, Reply>(
     master: MasterState,
     method: Method<Request, unknown, never, Reply, false>,

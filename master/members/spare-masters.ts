@@ -1,10 +1,10 @@
 /**
- * Replaces masters that are dead, where the operator has named spare masters (setting `spareMasters`). The leader adds
- * a spare without a vote. When it has caught up, it is promoted (master-members.ts) and the dead master is removed.
+ * Replaces dead masters, if the operator has configured spares (setting `spareMasters`). The leader adds a spare as a
+ * non-voting member. When the spare has caught up, it is promoted (master-members.ts) and the dead master is removed.
  *
- * Invariants: one change at a time. A dead master is removed only when a successor has caught up, or if there are more
- * masters than configured. If the promotion would raise the quorum, the removal comes first, for the reason given in
- * master/plan/repair/replacement.ts. A spare that does not join is given up for another one.
+ * Invariants: one change at a time. A dead master is removed only when its replacement has caught up, or if there are
+ * more masters than configured. If the promotion would raise the quorum, the removal comes first, for the reason given
+ * in master/plan/repair/replacement.ts. A spare that does not join is abandoned for another one.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -27,7 +27,10 @@ import type { Store } from "./store.js";
 export const SPARE_POLL_MS = 5_000;
 /** A spare counts as running for this long after it has asked. */
 const RUNNING_MS = 3 * SPARE_POLL_MS;
-/** A running spare that was given up is not preferred for this long, so that two broken ones do not alternate fast. */
+/**
+ * A running spare that was abandoned is not preferred for this long, so that two broken spares do not alternate
+ * quickly.
+ */
 const RETRY_MS = 120_000;
 
 export interface SpareOptions {
@@ -49,7 +52,10 @@ export interface SpareStep {
 
 export interface SpareState {
   readonly raftAddress: string;
-  /** ready: it runs and waits. silent: it is not a member and has not asked lately. joining, voter: it is a member. */
+  /**
+   * ready: the spare runs and waits. silent: it is not a member, and has not polled recently. joining, voter: it is a
+   * member.
+   */
   readonly state: "ready" | "silent" | "joining" | "voter";
 }
 
@@ -58,7 +64,10 @@ interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
   readonly running?: readonly string[];
   /** Addresses that this master has added or removed. */
   readonly tried?: readonly string[];
-  /** The member that was added in the place of one without data (empty-masters.ts). It is given up like a spare. */
+  /**
+   * The member that was added to replace a master without data (empty-masters.ts). If it does not join, it is abandoned
+   * like a spare.
+   */
   readonly successorId?: ReplicaId | undefined;
 }
 
@@ -77,8 +86,8 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
   const failed =
     raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
-  // The failed spare stays until the next one is added. If the dead master is gone already, only this tells a new
-  // leader that a replacement is unfinished.
+  // The failed spare stays until the next one is added. If the dead master has already been removed, only the failed
+  // spare shows a new leader that a replacement is unfinished.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
   if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
     return { kind: "remove", ...failed };

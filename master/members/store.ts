@@ -208,7 +208,7 @@ export class Store {
     if (tooOld !== undefined) return tooOld;
     const { fault, membership, applied, commit } = this.info();
     const own = membership === undefined ? undefined : new Map(membersOf(membership)).get(this.#replicaId);
-    // While the log is replayed, the membership may have an address from which this master has moved.
+    // While the log is replayed, the membership may still contain this master's former address.
     if (fault === "" && (own === undefined || own === this.#address || applied < commit)) return undefined;
     const who = `master ${this.#replicaId}`;
     if (fault === "") {

@@ -8,18 +8,19 @@ import type { HostId } from "../../shared/types/ids.js";
 import { storageOf } from "../../shared/types/storage.js";
 import type { PlanView } from "./types.js";
 
-/** A cautious speed of a backup beside calls. */
+/** A conservative estimate of the speed of a backup while the hosts also serve calls. */
 const BACKUP_BYTES_PER_SECOND = 25_000_000;
-/** A change copies its leaf, and a part of the pages above it. */
+/** Each change copies its leaf page in the B-tree, and some of the pages above it. */
 const CHANGE_BYTES = 8 * 1_024;
 
-/** By host. */
+/** Returns the expected growth of each host's files, in bytes. */
 export function* backupGrowth({ db, reports }: PlanView): Sliced<Map<HostId, number>> {
   const growth = new Map<HostId, number>();
   const loadOf = (shardId: number): ShardLoad | undefined => reports.lastLeaderOf(shardId)?.info.load;
   for (const { spec, ranges } of db.keyspaces.values()) {
     if (storageOf(spec.app) !== "disk") continue;
-    // All shards of a keyspace are pinned at once, and saved in turn. So on average one waits for half of the others.
+    // All shards of a keyspace are pinned together, and then saved one by one. On average a shard waits for half of the
+    // others.
     const bytes = ranges.reduce((sum, { shardId }) => sum + (loadOf(shardId)?.sizeBytes ?? 0), 0);
     for (const { shardId } of ranges) {
       const { writesPerSecond = 0, bytesPerSecond = 0, sizeBytes = 0, items = 0 } = loadOf(shardId) ?? {};

@@ -1,4 +1,7 @@
-/** The notes of `status` about disks and heaps: those that are nearly full, repairs without room, and the loss of a machine. */
+/**
+ * The notes in `status` about disks and heaps: which are nearly full, which repairs lack free space, and whether the
+ * other machines could take over the replicas of a lost one.
+ */
 
 import type { Sliced } from "../../shared/scheduling/sliced.js";
 import { bytesText } from "../../shared/text/size-text.js";
@@ -13,7 +16,7 @@ import type { Plan, PlanView } from "./types.js";
 import { reliefText } from "./wait-text.js";
 
 const NAMED_MAX = 5;
-/** The loss of this many machines is tried: of those with the most data. */
+/** The forecast simulates the loss of this many machines, starting with those that hold the most data. */
 const TRIED_MAX = 8;
 const TEXTS = {
   disk: { one: "on its disk", many: "on their disks", remedy: "add a host, or enlarge the disks" },
@@ -24,7 +27,7 @@ export interface ResourceNotes {
   readonly lines: string[];
   /** Number of hosts with a warning. */
   readonly nearlyFull: number;
-  /** A repair has no room, or that after the loss of one machine would have none. */
+  /** True if a repair lacks free space now, or would lack it after the loss of one machine. */
   readonly isShort: boolean;
 }
 
@@ -35,7 +38,7 @@ export function* capacityNotes(view: PlanView, plan: Plan): Sliced<CapacityNotes
   return { disk: yield* notesOf(ctx, plan, DISK), heap: yield* notesOf(ctx, plan, HEAP) };
 }
 
-/** For the answer to an order that puts new shards on these hosts. */
+/** Returns the warnings for the reply to an admin request that puts new shards on these hosts. */
 export function hostWarnings(reports: ReportView, hostIds: Iterable<HostId>): string[] {
   const lines = [...hostIds].flatMap((hostId) =>
     [DISK, HEAP].flatMap(({ name }) => warningLine(reports, hostId, name).map((line) => `warning: ${line}`)),
@@ -77,7 +80,7 @@ function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): Sliced
   return lines.slice(0, NAMED_MAX);
 }
 
-/** `hosts`: the emptiest first. */
+/** `hosts` must be sorted with the emptiest host first. */
 function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: readonly HostRecord[]) {
   const { one, many } = TEXTS[resource.name];
   const waiting = plan.shards.filter(({ lacks }) => lacks?.includes(resource.name)).length;
@@ -91,7 +94,9 @@ function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: re
   return undefined;
 }
 
-/** The hosts of each machine. A host without the label `machine` is a machine of its own. */
+/**
+ * Returns the host ids of each of the fullest machines. A host without the label `machine` counts as its own machine.
+ */
 function fullestMachines({ view }: PlanContext, resource: Resource, hosts: readonly HostRecord[]): HostId[][] {
   const machines = new Map<string, { readonly hostIds: HostId[]; bytes: number }>();
   for (const { hostId, labels } of hosts) {
@@ -106,7 +111,7 @@ function fullestMachines({ view }: PlanContext, resource: Resource, hosts: reado
   return fullest.slice(0, TRIED_MAX).map(({ hostIds }) => hostIds);
 }
 
-/** False if the lack of this resource keeps a replica of the lost hosts from finding a place. */
+/** False if a replica of the lost hosts would find no new host for lack of this resource. */
 function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId[], hosts: readonly HostRecord[]) {
   const { db, reports } = ctx.view;
   const others = hosts.filter(({ hostId }) => !lost.includes(hostId));

@@ -45,9 +45,9 @@ export class TombstoneCollector {
 }
 
 interface AbsentHosts {
-  /** They were removed, or another host has taken their place, so their data never returns. */
+  /** These hosts were removed or replaced by another host, so their data never returns. */
   readonly gone: ReadonlySet<HostId>;
-  /** They have long been silent. Only the shards that they are known to hold wait for them. */
+  /** These hosts have been silent for a long time. They only delay the shards that they are known to hold. */
   readonly lost: ReadonlySet<HostId>;
   /** Some other host has not listed its data. */
   readonly isAnyAwaited: boolean;

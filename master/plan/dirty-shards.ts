@@ -1,9 +1,9 @@
 /**
  * Tracks which shards the planner must check again. Nearly all shards match their spec, and stay so until an input
  * changes: their record, a report about a replica, or a host that holds one. The live loop checks the changed shards,
- * those that were not settled in the last plan, and some of the others in rotation. A new leader checks all.
+ * those that still needed work in the last plan, and some of the others in rotation. A new leader checks all.
  *
- * Invariant: a shard is skipped only if plan() found it settled or waiting after the last change of its inputs.
+ * Invariant: a shard is skipped only if plan() has found it idle or merely waiting since the last change of its inputs.
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareInTable, type HostRecord, type MasterView } from "../db/index.js";
@@ -12,7 +12,7 @@ import type { Plan, PlanView } from "./types.js";
 
 /** Number of shards per cycle that are checked in rotation, in case a change was missed. */
 const SWEEP = 200;
-/** Maximum length of a list of shards: `FEW`, or one `PART`th of all shards if that is more. */
+/** The list of changed shards holds at most `FEW` shards, or 1/`PART` of all shards if that is more. */
 const FEW = 4_096;
 const PART = 32;
 
@@ -71,7 +71,7 @@ export class DirtyShards {
     return [...this.#open].sort(compareInTable);
   }
 
-  /** Takes the result of the plan that was made for the shards returned by `shardsToCheck`. */
+  /** Must be called with the plan that was made for the returned shards, to learn which of them still need work. */
   settle({ open, waiting }: Plan): void {
     if (open === undefined || this.#db === undefined) return;
     this.#open.clear();
@@ -101,7 +101,7 @@ export class DirtyShards {
       // If many hosts change at once, a list of all their shards would cost more than checking everything.
       this.#all ||= isMany(this.#open.size, db);
       if (this.#all) continue;
-      // Includes shards of which the host only has data, as it may have to be removed.
+      // This includes shards of which the host only stores data, because that data may have to be removed.
       for (const shardId of reports.shardsOn(hostId)) this.#open.add(shardId);
     }
   }

@@ -16,12 +16,12 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new PlanContext(view, view.detector.effectiveMs, 0).slow.hosts;
 }
 
-/** Hosts that report, with the peers between which and them the messages of shards have lately not arrived. */
+/** For each reporting host, the peers with which it has recently failed to exchange Raft messages. */
 export function explainUnreached(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
   return unreachedHosts(new PlanContext(view, view.detector.effectiveMs, 0));
 }
 
-/** Hosts that are avoided because a copy to them has failed, with the reason. */
+/** Hosts that are avoided because a snapshot transfer to them has failed, with the reason. */
 export function explainBadTargets(view: PlanView): ReadonlyMap<HostId, string> {
   return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
 }

@@ -1,7 +1,10 @@
 /**
- * Predicts the effect of a command before it is given: of draining hosts (where the members would go, which ones could
- * not leave, whether there is room), of the absence of hosts (which shards would lose their quorum), and of a changed
- * spec. It must use the planner's own rules.
+ * Predicts the effect of an admin request before it is carried out:
+ * - a drain: where the members would go, which ones could not leave, and whether there is enough free space;
+ * - the absence of hosts: which shards would lose their quorum;
+ * - a changed spec: which members would be added, moved or removed.
+ *
+ * The forecasts must use the planner's own rules.
  */
 import type { Sliced } from "../../shared/scheduling/sliced.js";
 import { counted } from "../../shared/text/count.js";
@@ -90,7 +93,7 @@ function whyFixed(facts: ShardFacts): string | undefined {
 interface Placing {
   readonly ctx: PlanContext;
   readonly held: Held;
-  /** The hosts from which a repair would spread a new member away. */
+  /** The hosts of the remaining voters. A repair would avoid their machines and zones. */
   readonly voting: readonly HostId[];
   readonly found: Found;
 }
@@ -105,7 +108,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   for (const { role, hostId, replicaId } of moving) {
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
-    // Room that may be missing only delays a drain. It is refused for what an order of this move would be.
+    // A possible lack of space only delays a drain. The drain is refused only if `shard move` would be refused as well.
     const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });
     if ("place" in ordered && ctx.capacity.isAbove(ordered.place.hostId, DISK, "relief"))
       found.short.add(ordered.place.hostId);

@@ -1,10 +1,11 @@
 /**
- * What the versions of hosts mean for the feature level. From HOSTS_LEVEL_MIN on, a level also needs the hosts: a host
- * of 0.2 skips entries of object shards that it does not know, and could then lead with a stale state.
+ * Derives from the versions of the hosts how high the feature level may rise. From HOSTS_LEVEL_MIN on, the hosts must
+ * support a level too: a host of version 0.2 skips entries of object shards that it does not know, and could then lead
+ * with a stale state.
  *
- * Invariants: the level does not rise above that of a host that has a member or may get one. A silent host with members
- * counts as old, because it may return with any version. A host below the level in force, or outside the
- * upgrade window, gets no replicas. Its reports are still taken, so that it is not replaced as a dead one.
+ * Invariants: the level does not rise above what a host supports that has a member or may get one. A silent host with
+ * members counts as old, because it may return with any version. A host below the current level, or outside the upgrade
+ * window, gets no replicas. Its reports are still accepted, so that it is not mistaken for a dead host.
  */
 import {
   FEATURE_LEVEL,
@@ -23,8 +24,8 @@ const ANY_HOST = HOSTS_LEVEL_MIN - 1;
 const NAMED_MAX = 5;
 
 /**
- * The highest level that the hosts allow. It stays low until the first host is heard, so that new masters can also be
- * given older hosts.
+ * The highest level that the hosts allow. It stays low until the first host reports, so that hosts of an older version
+ * can still join new masters.
  */
 export function levelOfHosts(view: LevelView): number {
   let lowest: number | undefined;
@@ -35,12 +36,17 @@ export function levelOfHosts(view: LevelView): number {
   return lowest ?? ANY_HOST;
 }
 
-/** True if the host runs a version below the level in force, or outside the upgrade window. Its peers refuse it. */
+/**
+ * True if the host's version is below the current feature level, or outside the upgrade window. Its peers refuse it.
+ */
 export function isTooOld({ db, reports }: LevelView, hostId: HostId): boolean {
   return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
 }
 
-/** Says that the host is too old or holds the level back, and what to do; empty if neither is so. */
+/**
+ * Says that the host is too old or keeps the level from rising, and what to do about it. Otherwise returns an empty
+ * string.
+ */
 export function levelNote(view: LevelView, hostId: HostId): string {
   const { db, reports } = view;
   const report = reports.of(hostId);

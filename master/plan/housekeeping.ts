@@ -4,7 +4,8 @@
  *
  * A restart is always safe (same id, same data set, same host), so it is allowed during a large outage, too. A zombie
  * is touched only if the shard's leader confirms, at an index not below the zombie's own, that it is not a member,
- * because the masters' own record may be behind. It is stopped at once; its data is removed after the hold time.
+ * because the masters' own record may be behind. It is stopped immediately, and its data is removed after
+ * `zombieHoldMs`.
  */
 import type { HostAction } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -68,8 +69,8 @@ export interface HousekeepingRequest {
 }
 
 /**
- * No operation counts these attempts, so the request id contains the number of the attempt: a new one every `retryMs` ×
- * 8, and at each start of the host.
+ * Builds a request that belongs to no operation. Nothing else counts its attempts, so the request id contains the
+ * number of the attempt. A new attempt begins every `retryMs` × 8, and at each start of the host.
  */
 export function buildRetriedRequest(
   { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequest,
@@ -79,8 +80,8 @@ export function buildRetriedRequest(
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
-  // Two masters count attempts independently. The term keeps their request ids apart. A host executes an id
-  // once, so the time keeps this request apart from an earlier one for the same thing.
+  // A host executes each request id only once. The term distinguishes this master's attempts from another master's, and
+  // the time distinguishes this request from an earlier one with the same purpose.
   const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
   return requestTo(ctx, { hostId, shardId: shard.shardId, operationId: 0, requestId, action, reason: text });
 }
@@ -123,7 +124,8 @@ function isHoldOver(ctx: PlanContext, shard: ShardRecord, { hostId, replicaId }:
   const { db, config, wallClockMs } = ctx.view;
   const { zombieHoldMs } = config.timing;
   if (ctx.memory.member(shard.shardId, replicaId).hasLasted(`zombieOn:${hostId}`, zombieHoldMs)) return true;
-  // A failing host never reports for that long, and would load the replica at each start. So the shard's time counts.
+  // A failing host never reports without a break for that long, and would load the replica again at each start. So for
+  // such a host, the time is measured from the shard's last operation.
   if (ctx.host(hostId)?.fails !== true || shard.operationId !== 0) return false;
   const last = db.history.findLast(({ shardId }) => shardId === shard.shardId);
   return last === undefined || wallClockMs - last.updatedAtMs >= zombieHoldMs;

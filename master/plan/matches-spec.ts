@@ -36,7 +36,10 @@ interface Around {
   readonly leader: LeaderClaim;
 }
 
-/** True if the replica runs on its original data set and a host with room, is heard by its leader, and is caught up. */
+/**
+ * True if the replica runs on its original data set, on a host that is not full, is heard by its leader, and is caught
+ * up.
+ */
 function isFine({ ctx, shard, leader }: Around, replicaId: ReplicaId, hostId: HostId): boolean {
   const dataSetId = ctx.steadyDataSet(hostId);
   if (dataSetId === undefined || ctx.fullHosts.has(hostId)) return false;

@@ -27,7 +27,10 @@ export type MemberCondition =
   /** Its state differs from the majority's (see quarantine.ts). */
   | "diverged";
 
-/** True if the member applies or serves nothing at the moment. A slow one does, and a damaged one that serves on. */
+/**
+ * True if the member currently applies or serves nothing. False for a slow member, and for a damaged one that still
+ * serves.
+ */
 export function makesNoProgress({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
   return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;
 }

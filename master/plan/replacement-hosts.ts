@@ -3,8 +3,8 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
 /**
- * By host that is silent and has no members: the host that reports from its Raft address now. A new leading master
- * never finds such a host Down, because no leader misses it, so Disconnected counts too.
+ * Maps each silent host without members to the host that now reports from its Raft address. A new leading master may
+ * never find such a host Down, because no leader tries to reach it, so Disconnected counts too.
  */
 export function findReplacementHosts({ db, detector }: Pick<PlanView, "db" | "detector">): ReadonlyMap<HostId, HostId> {
   const reporting = new Map<string, HostId>();

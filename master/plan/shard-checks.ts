@@ -1,9 +1,10 @@
 /**
  * Runs the rules for the shards of one planning pass, and collects the results.
  *
- * After a host failure or a drain, thousands of shards only wait: for a copy limit, a timeout or a free host. Such a shard
- * keeps its status and its timers, and is checked again when one of its inputs changes, when its turn in the repair queue
- * comes, and otherwise in rotation. So the cost of a pass follows the operations that can advance.
+ * After a host failure or a drain, thousands of shards only wait: for a repair limit, a timeout or a free host. Such a
+ * shard keeps its status and its timers, and is checked again when one of its inputs changes, when its turn in the
+ * repair queue comes, and otherwise in rotation. So the cost of a pass depends on the operations that can advance, and
+ * not on the length of the queue.
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */
@@ -20,7 +21,10 @@ import type { Wait } from "./waits.js";
 
 /** Up to this many waiting shards cost so little that every pass checks them, and their timeouts are not delayed. */
 const ALWAYS_CHECKED_MAX = 64;
-/** Per pass. Without this limit, a slow pass would make all waiting shards due, and so make the next pass slow too. */
+/**
+ * The number of waiting shards that one pass checks again. Without this limit, a slow pass would make all waiting
+ * shards due, which would make the next pass slow too.
+ */
 const RECHECKS_MAX = 128;
 /** These limits apply to a single pass, so the next pass may already have capacity for the shard. */
 const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
@@ -115,8 +119,8 @@ export class ShardChecks {
 }
 
 /**
- * False if no report of a leader can be missing: the shard's quorum needs one machine that is silent, or an operator has
- * declared the hosts of all members lost.
+ * False if waiting for a leader's report is pointless: the shard's quorum depends on one silent machine, or an operator
+ * has declared the hosts of all its members lost.
  */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
   if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;
@@ -147,8 +151,8 @@ function isIdle({ status }: ShardPass): boolean {
 }
 
 /**
- * Nothing is done or waited for, and a new host would not change that. Deleted shards stay open until they are
- * forgotten.
+ * True if the shard needs no action, waits for nothing, and would not be affected by a new host. Deleted shards are
+ * checked until they are forgotten.
  */
 function isSettled(ctx: PlanContext, pass: ShardPass): boolean {
   if (!isIdle(pass) || pass.shard.tombstone || isWanting(pass)) return false;

@@ -109,7 +109,7 @@ export function hostsHolding(ctx: PlanContext, { shard, members }: Held): Set<Ho
   return hosts;
 }
 
-/** The hosts from which a new member is spread away: those of the voters and witnesses that stay. */
+/** The hosts of the voters and witnesses that stay. A new member avoids their machines and zones. */
 export function stayingHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
   return [...voters, ...witnesses].filter((m) => m !== leaving && !m.lost).map((m) => m.hostId);
 }

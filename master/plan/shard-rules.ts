@@ -40,8 +40,8 @@ export interface ShardPass {
   readonly wantedOperation: WantedOperation | undefined;
 }
 
-// Performance, as every shard comes through here: in Node 20, adding a key to a spread object takes microseconds.
-// Adding it before the spread, or replacing an existing key, costs next to nothing.
+// Every shard passes through this code, so speed matters. In Node 20, adding a key after a spread takes microseconds,
+// whereas adding it before the spread, or replacing an existing key, costs next to nothing.
 interface Step extends Outcome {
   readonly wantedOperation: WantedOperation | undefined;
 }
@@ -205,8 +205,8 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
 }
 
 /**
- * While a shard is held, only its creation continues, and the removal of a non-voting member that a canceled operation
- * left.
+ * While a shard is held, only two operations continue: its creation, and the removal of a non-voting member that a
+ * canceled operation left behind.
  */
 function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefined): boolean {
   const target = steps[0]?.targets[0];
@@ -214,7 +214,10 @@ function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | unde
   return facts?.membership.voters.has(target.replicaId) === false;
 }
 
-/** The leader has made a step of a move. Its own membership shows that the shard is as strong as before. */
+/**
+ * True if the leader has applied a step of a move that shard 0 has not recorded yet. The leader's own membership then
+ * shows that the shard is as healthy as before.
+ */
 function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
   return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
 }
@@ -249,7 +252,7 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
 }
 
 /**
- * Placement rules that are not kept at the moment. If the planner can do nothing about them, the status is the only
+ * The placement rules that are currently violated. If the planner can do nothing about them, the status is the only
  * place that shows it.
  */
 function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
@@ -282,9 +285,9 @@ function notLive(facts: ShardFacts | undefined): readonly Wait[] {
   const waits: Wait[] = [];
   for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
-    // Until a change of the members is recorded, no leader confirms any of them.
+    // Until a membership change is recorded, no leader confirms any member, so "unconfirmed" is no problem.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
-    // Neither does a leader whose reports are missing.
+    // The same holds while the leader's reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;
     const { replicaId, hostId, role, condition, match, waiting: evidence } = m;
     waits.push({ kind: "memberNotLive", replicaId, hostId, role, condition, match, evidence });

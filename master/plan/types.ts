@@ -22,9 +22,9 @@ export interface PlanConfig {
   readonly retryMaxMs: number;
   /** Number of attempts after which a step fails its operation. Removals are retried without limit. */
   readonly attemptsMax: number;
-  /** A member that gets no further for this long is given up, if another host is free (repair/progress.ts). */
+  /** A member that makes no progress for this long is abandoned, if another host is free (repair/progress.ts). */
   readonly progressMs: number;
-  /** A catch-up that stands completely still for this long fails, even if no other host is free. */
+  /** A catch-up whose position does not change at all for this long fails, even if no other host is free. */
   readonly catchUpStallMs: number;
   readonly requestTtlMs: number;
   /** Maximum number of concurrent leadership transfers: in the deployment, and away from one host. */
@@ -97,7 +97,7 @@ export interface PlanView {
   readonly memory: PlanMemory;
   /** Shards to check (see dirty-shards.ts), in table order. Undefined: check all. */
   readonly shardsToCheck?: readonly ShardId[] | undefined;
-  /** `Plan.waiting` of the last plan. It must accompany `shardsToCheck`, which leaves these shards out. */
+  /** `Plan.waiting` of the last plan. It must be passed with `shardsToCheck`, which leaves these shards out. */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
   /**
    * If not empty, the reason why this master only observes and records, and sends no requests (see BootstrapGuard in
@@ -108,17 +108,17 @@ export interface PlanView {
   readonly balanceUntilMs: number;
   /** Negative results by request id. They only explain a status; no result ever proves that a step is done. */
   readonly refusals: ReadonlyMap<string, HostResult>;
-  /** Replicas to which operators ordered the leadership of their shards. Default: none. */
+  /** For each shard, the replica that an operator has asked to become its leader. Default: none. */
   readonly requestedLeaders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
   /**
-   * For each shard, the hosts whose replicas an operator gives up in its recovery although they run. Only the master that
-   * took the order knows them: its successor cancels such a recovery. Default: none.
+   * For each shard in recovery, the hosts whose replicas an operator gives up although they run. Only the master that
+   * received the request knows them, so the next leading master cancels such a recovery. Default: none.
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerAnswer | undefined;
   /** See `SpreadWatch.crowded`. Default: none. */
   readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
-  /** The step of the hosts' clocks that the time of objects has not followed yet. Default 0. */
+  /** The size of a jump of the hosts' clocks that the time of objects has not followed yet. Default 0. */
   readonly clockStepMs?: number | undefined;
   /** This master is making a backup, which excludes splits. Default false. */
   readonly isBackingUp?: boolean | undefined;
@@ -142,7 +142,7 @@ export type ShardHealth =
   /** The wanted number of members is live and caught up, and there is nothing to do. */
   | "healthy"
   | "creating"
-  /** The shard has a quorum but is not at full strength. `doing` and `waits` say what happens. */
+  /** The shard has a quorum, but is under-replicated or otherwise unhealthy. `doing` and `waits` say what happens. */
   | "degraded"
   /** No leader is known at the moment. The shard may recover by itself. */
   | "noLeader"
@@ -177,18 +177,21 @@ export interface ShardStatus {
   readonly troubles?: readonly string[];
   /** See `ShardVerdict.refusal`. It is part of `waits`, too. */
   readonly refusal?: string;
-  /** Says that a new member does not gain on the log; empty = it does, or there is none. Part of `waits`, too. */
+  /** Set if a new member is not catching up with the log; otherwise empty. It is part of `waits`, too. */
   readonly lag?: string;
   /** See repair/cut-off-leaders.ts. */
   readonly apiTransfer?: ApiTransfer | undefined;
-  /** It needs another replica, and the hosts that may take one lack these. */
+  /** The shard needs another replica, and the hosts that could take it lack these resources. */
   readonly lacks?: readonly ResourceName[];
 }
 
 /** Why a shard that needs an operation did not get it. */
 export interface QueuePlace {
   readonly sinceMs: number;
-  /** The hosts that would take the replica if they were below their copy limit. Undefined: no host was looked for. */
+  /**
+   * The hosts that would take the replica if they were below their limit of incoming repairs. Undefined if no placement
+   * was attempted.
+   */
   readonly busyHosts: readonly HostId[] | undefined;
 }
 
@@ -233,6 +236,6 @@ export interface Plan {
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;
-  /** Why no replica is moved away from a host that is short of room. */
+  /** For each nearly full host, why no replica is moved away from it. */
   readonly unrelieved?: ReadonlyMap<HostId, readonly ReliefObstacle[]>;
 }

@@ -1,13 +1,13 @@
 /**
- * The one verdict on a shard: whether its leader and its quorum are confirmed, presumed or lost, whether it takes writes,
+ * The verdict on a shard: whether its leader and its quorum are confirmed, presumed or lost, whether it accepts writes,
  * and whether its voters are spread (docs/internals/masters.md has the table).
  *
- * "Presumed" tells a gap in the reports from a failure. When a NATS server ends, hosts and masters reconnect at different
- * moments, and for a few seconds reports are missing while every shard serves. A cut link can keep reports away for long.
- * Then the hosts that masters ask, and the members that report, show what still runs.
+ * "Presumed" distinguishes a gap in the reports from a failure. When a NATS server exits, hosts and masters reconnect
+ * at different moments, and for a few seconds reports are missing while every shard still serves. A broken link can
+ * block reports for much longer. Then the API probes, and the members that still report, show what is running.
  *
  * Invariant: a presumption only keeps a shard from being shown as failed, and a replica from being given up. No action
- * relies on a host that is not heard.
+ * relies on a host that does not report.
  */
 import type { WriteRefusal } from "../../shared/types/capacity.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
@@ -32,9 +32,11 @@ export interface ShardVerdict {
   readonly awaitedHostId: HostId | undefined;
   /** Confirmed: the members that current reports show as running or restartable are a quorum. */
   readonly quorum: Certainty;
-  /** Why the shard refuses writes for lack of room; empty = it does not, or has lost its leader. */
+  /**
+   * Why the shard refuses writes for lack of disk space or memory. Empty if it accepts writes, or has lost its leader.
+   */
   readonly refusal: string;
-  /** The label of which more voters have the same value than necessary; empty = they are spread. */
+  /** The label, such as `zone`, whose value more voters share than necessary. Empty if the voters are spread. */
   readonly crowdedLabel: string;
 }
 
@@ -58,7 +60,7 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
   const { shard, leader } = evidence;
   const awaitedHostId = leader === undefined ? unheardLeader(ctx, shard) : undefined;
   const isLed = leader !== undefined || awaitedHostId !== undefined;
-  // A leader at another membership serves its clients, while the masters still have to record the change.
+  // A leader whose membership the masters have not recorded yet still serves its clients.
   const leaderHostId = leader?.hostId ?? awaitedHostId ?? ctx.current.leaderOf(shard.shardId)?.hostId;
   return {
     leader: leader !== undefined ? "confirmed" : leaderHostId !== undefined ? "presumed" : "lost",
@@ -69,7 +71,7 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
   };
 }
 
-/** The answer of the leader decides. Besides that, a quorum must store its entries. */
+/** A shard refuses writes if its leader does, or if too few voters can still store entries to form a quorum. */
 function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
   const rowOn = (hostId: HostId): ClusterInfo | undefined => {
     const replicaId = members.find((member) => member.hostId === hostId)?.replicaId ?? 0;
@@ -95,7 +97,10 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
   return `its quorum needs the full ${refusalOn(full[0])?.cause} of host ${full[0]}`;
 }
 
-/** For a host that reports only whether its disk or heap is full. One full heap stops a shard, wherever it is. */
+/**
+ * Infers the refusal for a host that reports only whether its disk or heap is full. With such hosts, a full heap on any
+ * member stops the shard.
+ */
 function guessedRefusal(
   { fullHosts }: PlanContext,
   row: ClusterInfo,
@@ -114,7 +119,7 @@ export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
 }
 
-/** The member as its silent host has described it, if the host has the member's data and runs it. */
+/** The member as its silent host described it in an API probe, if that host has the member's data and runs it. */
 export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
   const { replicaId, hostId } = member;
   const apiProbe = ctx.host(hostId)?.apiProbe;
@@ -125,8 +130,9 @@ export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Pl
 }
 
 /**
- * True if the host of this member is silent, and a voter that reports follows it as its leader. A voter gives a leader
- * up after an election timeout, so this also shows a host that cannot be asked.
+ * True if this member's host is silent, but a reporting voter still follows the member as its leader. A voter stops
+ * following a dead leader after an election timeout, so this proves that the member runs even if its host cannot be
+ * probed.
  */
 export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Placed): boolean {
   if (ctx.host(hostId)?.apiProbe === undefined) return false;
@@ -147,8 +153,9 @@ function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined
 /**
  * The host of a leader that was elected after that host's last report, if the member with the highest term follows it.
  *
- * A report can also fall into the election of a handover: the old leader has the next term and knows no leader yet.
- * It counts as the leader while another member's report still names it, unless it says that it waits for votes.
+ * A report can also be sent in the middle of a leader transfer: the old leader already has the next term, but knows no
+ * leader yet. It counts as the leader while another member's report still names it, unless it says that it waits for
+ * votes.
  */
 function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
   const rows = ctx.current.replicasOf(shardId).flatMap(({ info }) => (info?.fault === "" && !info.pending ? info : []));
@@ -162,8 +169,9 @@ function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostI
 }
 
 /**
- * The host of the last reported leader, if it is unheard and no member that reports has given that leader up. While the
- * host is being asked, only a later term speaks against it: a member that misses its leader may itself be cut off.
+ * The host of the last reported leader, if its reports are missing and no reporting member has stopped following it.
+ * While the host is being probed, only a later term counts against it: a member that cannot reach its leader may itself
+ * be cut off.
  */
 function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const mayRun = (id: HostId): boolean => ctx.current.has(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id);
@@ -177,7 +185,10 @@ function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   return isGivenUp ? undefined : claim.hostId;
 }
 
-/** A master that begins to lead also asks the hosts that have long been silent. They do not count. */
+/**
+ * True while a recently silent host is being probed. A new leading master also probes hosts that have long been silent,
+ * and those do not count.
+ */
 function isAsked(ctx: PlanContext, hostId: HostId): boolean {
   const host = ctx.host(hostId);
   return host?.apiProbe?.kind === "pending" && host.ageMs <= ctx.view.config.timing.downMs;
@@ -188,21 +199,25 @@ function mayVote(m: Member): boolean {
   return m.condition === "running" || m.condition === "unconfirmed" || m.condition === "stopped";
 }
 
-/** A presumed quorum also counts members whose reports are merely missing, or whose hosts are being asked or answer. */
+/**
+ * A presumed quorum also counts members whose reports are merely missing, and members whose hosts are being probed or
+ * have answered a probe.
+ */
 function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): Certainty {
   const voting = members.filter(({ role }) => role !== "nonVoting");
   if (voting.filter(mayVote).length >= quorum) return "confirmed";
   if (voting.some((member) => member.role === "voter" && isFollowed(ctx, shard, member))) return "presumed";
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
-    // A leader that is cut off misses its members, which may have elected another one.
+    // A leader that is cut off reports its members as unreachable, although they may have elected another leader.
     if (member.condition === "down") return answeredReplica(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
     if (ctx.host(member.hostId)?.apiProbe?.kind === "pending") return true;
     if (answeredReplica(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
-    // An overdue report and a missing leader together are evidence. An interruption of this master's link is none.
+    // An overdue report together with a missing leader is evidence of a failure. An interruption of this master's own
+    // link is not.
     const host = ctx.host(member.hostId);
     return host?.unheard === true && (isLed || host.liveness === "unknown");
   });

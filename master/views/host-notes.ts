@@ -6,7 +6,7 @@ const NAMED_MAX = 5;
 export interface HostFaults {
   /** Number of hosts whose replicas are replaced because they keep failing. */
   readonly failing: number;
-  /** Number of hosts that are avoided because a copy to them has failed. */
+  /** Number of hosts that are avoided because a snapshot transfer to them has failed. */
   readonly badTargets: number;
   readonly lines: string[];
 }

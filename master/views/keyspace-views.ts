@@ -154,7 +154,10 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: nu
   }
 }
 
-/** A step forward that the masters hold back ends that much of the lead at once, when they follow it. */
+/**
+ * `clockStepMs` is a forward step of the clocks that the masters have not followed yet. When they do, the shard is that
+ * much less ahead.
+ */
 export function aheadText(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },
   clockStepMs: number,

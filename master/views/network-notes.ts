@@ -1,14 +1,14 @@
 /**
- * Tells in `status` if hosts are too far apart for the length of a tick, from which the election timeout follows, and
- * which hosts report although the messages of their shards do not arrive.
+ * Notes for `status` about the network: hosts that are too far apart for the length of a tick, which determines the
+ * election timeout, and hosts that report although the messages of their shards do not arrive.
  */
 import type { HostView } from "../detect/index.js";
 
-/** A round trip of two ticks is safe. The margin is for the time that the two hosts add to that of the line. */
+/** A round trip of two ticks is safe. The margin is for the processing time that the two hosts add to the network's. */
 const TICKS_MAX = 2.1;
 const ROUNDING_MS = 50;
 
-/** Hosts do not report their `rttMs`, so the master's own stands for theirs. */
+/** Hosts do not report their `rttMs`, so the master assumes that they have its own. */
 export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" | "roundTrips">>, rttMs = 50): string[] {
   let longest = { ms: 0, from: "", to: "" };
   for (const { hostId: from, fresh, roundTrips = [] } of hosts) {

@@ -1,6 +1,6 @@
 /**
- * What protects the data, and lapses with time: backups and certificates (proto/protection.proto). `status`, `cluster
- * status` and the dashboard show the same texts, which go by the clock of the master.
+ * Backups and certificates, which protect the data and become outdated with time (proto/protection.proto). `status`,
+ * `cluster status` and the dashboard show the same texts, which use the clock of the master.
  */
 
 import { LIMITS } from "../../shared/limits.js";
@@ -98,9 +98,9 @@ function dueText(expression: string, dueAtMs: number, nowMs: number): string {
 
 interface Holder {
   readonly holder: string;
-  /** Undefined if it has not said. */
+  /** Undefined if the process has not reported it. */
   readonly expiry: CertificateExpiry | undefined;
-  /** Its refused files and open ports. */
+  /** Warnings about files that it has refused and ports that are open. */
   readonly warnings?: readonly string[] | undefined;
 }
 
@@ -112,7 +112,7 @@ export function certificateStatus(holders: readonly Holder[], nowMs: number) {
   const entry = (holder: string, expiresAtMs: number) => ({
     holder,
     expiresAtMs,
-    // An expired one has less than 0.
+    // Negative for an expired certificate.
     daysLeft: Math.floor((expiresAtMs - nowMs) / DAY_MS),
   });
   const all = holders.flatMap(({ holder, expiry }) => (expiry ? entry(holder, expiry.expiresAtMs) : []));

@@ -140,7 +140,10 @@ export function stallLines({ shards }: Plan): string[] {
   return firstOf(lines, "more; see drumline shard list --unhealthy");
 }
 
-/** What the states of shards do not say: which refuse writes, are not spread, are large, or have a copy that does not end. */
+/**
+ * Findings that the states of shards do not show: shards that refuse writes, are not spread over zones, are large, or
+ * have a snapshot transfer that does not finish.
+ */
 export function shardFindings({ view, plan: { shards } }: LeaderState) {
   const { crowded = new Map() } = view;
   const refusing = shards

@@ -20,7 +20,7 @@ export function splitFigures(view: PlanView | undefined) {
   };
 }
 
-/** An operator ends the attempts by asking for the number of shards that the keyspace has. */
+/** Failures no longer count once an operator has asked for the number of shards that the keyspace already has. */
 function failuresOf(keyspace: KeyspaceRecord): number {
   const { wanted, failures } = growthOf(keyspace);
   return wanted === "auto" || wanted > keyspace.ranges.length ? failures : 0;

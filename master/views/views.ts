@@ -72,7 +72,7 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
     shards: liveShardCount(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
-    // Without its connection to the bus, a leader looks at no shard.
+    // Without its connection to the bus, a leader checks no shard.
     shardsUnknown: leading?.plan.open === undefined,
     ...(leading && shardFindings(leading)),
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),

@@ -8,7 +8,7 @@ import { hostsShown } from "../../views/views.js";
 import { wholeNumber } from "./query-params.js";
 
 const PAGE = 100;
-/** Each call of `hostsShown` also looks at all hosts, so a step takes many. */
+/** A slice of work covers many hosts, because each call of `hostsShown` also iterates over all hosts. */
 const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
 

@@ -88,7 +88,9 @@ function methodRow({ type, method, perSecond, outcomes, durations }: MethodFigur
   };
 }
 
-/** Interpolates within the bucket, as Prometheus does. The last bucket has no end, and gives its beginning. */
+/**
+ * Interpolates within the bucket, as Prometheus does. The last bucket has no upper bound, so its lower bound is used.
+ */
 export function quantileOf(durations: readonly number[], share: number): number {
   let rank = share * sumOf(durations, Number);
   for (const [at, count] of durations.entries()) {

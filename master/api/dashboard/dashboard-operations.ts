@@ -27,8 +27,9 @@ export function operationsOfShard({ view, plan }: LeaderState, shardId: number) 
 }
 
 /**
- * An operation that gives the vote to a member which exists already has the steps of a copy too, but skips them. A step
- * that was never the current one has no membership to expect. Returns the number of skipped steps; 0 for a copy.
+ * Returns the number of skipped copy steps, or 0 if the operation copies a snapshot. An operation that promotes an
+ * existing member has the copy steps too, but skips them. A skipped step is recognized by having no expected
+ * membership.
  */
 function skippedCopySteps({ steps, step }: Operation): number {
   const join = steps.findIndex(({ kind }) => kind === "join");

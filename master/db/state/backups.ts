@@ -63,7 +63,7 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
   const follows = (other: BackupRecord | undefined): boolean =>
     wasRunning || other === undefined || other.startedAtMs <= backup.startedAtMs;
   const isComplete = backup.error === "";
-  // A new leader may take a backup for interrupted whose master has just recorded it.
+  // A new leader may consider a backup interrupted although its master has just recorded it as complete.
   if (!isComplete && backup.id === history.lastComplete?.id) return history;
   const isLast = follows(history.last);
   const lastComplete = isComplete && follows(history.lastComplete) ? backup : history.lastComplete;
@@ -76,7 +76,9 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
   };
 }
 
-/** Alerts compare the times of the last failure and the last success. So they keep their order, whatever clocks say. */
+/**
+ * Alerts compare the times of the last failure and the last success, so these are kept in order even if clocks differ.
+ */
 function failedAtOf(last: BackupRecord | undefined, lastComplete: BackupRecord | undefined, beforeMs: number): number {
   const completeAtMs = lastComplete?.endedAtMs ?? 0;
   return last?.error ? Math.max(last.endedAtMs, completeAtMs + 1) : Math.min(beforeMs, completeAtMs);

@@ -1,8 +1,8 @@
 /**
- * The default keyspace, for clients that name no keyspace. It is the last keyspace to have been the only one.
- * Copies do not count.
+ * The default keyspace, for clients that name no keyspace. It is the most recent keyspace that was at some time the
+ * only one. Keyspaces restored as copies do not count.
  *
- * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters would not apply the same.
+ * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it.
  */
 import type { MasterState, MasterView } from "./state.js";
 import { supports } from "./supports.js";

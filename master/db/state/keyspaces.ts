@@ -32,7 +32,7 @@ export interface KeyspaceRecord {
   readonly spec: ShardSpec;
   readonly ranges: readonly SlotRange[];
   readonly createdAtMs: number;
-  /** Set for a copy from a backup (restored-keyspaces.ts). */
+  /** Set for a keyspace that was restored from a backup as a copy (restored-keyspaces.ts). */
   readonly isCopy?: true;
   /** Absent until the keyspace is to grow, because masters below feature level 4 cannot store it. See `growthOf`. */
   readonly growth?: Growth;

@@ -10,7 +10,9 @@ export interface MasterReplacement {
   readonly raftAddress: string;
   /** The member whose data is lost. */
   readonly oldId: ReplicaId;
-  /** The next unused id when the replacement began. Once any member has had it, nothing is left to add. */
+  /**
+   * The next unused replica id when the replacement began. Once any member has had it, the new master has been added.
+   */
   readonly newId: ReplicaId;
   /** Lineage of shard 0. A recovery ends the replacement. */
   readonly lineage: number;

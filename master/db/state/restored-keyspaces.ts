@@ -1,7 +1,7 @@
 /**
- * Copies: new shards and keyspaces whose first replicas come from a backup. `createCopy` assigns the ids and one host
- * for each shard. The restore sends the data to these hosts, normal repair adds the other members, and `finishCopy`
- * shows the keyspace to clients. `promoteCopy` makes it an ordinary keyspace.
+ * Restored keyspaces and shards, called copies: new shards whose first replicas come from a backup. `createCopy`
+ * assigns the ids and one host for each shard. The restore sends the data to these hosts, normal repair adds the other
+ * members, and `finishCopy` shows the keyspace to clients. `promoteCopy` makes it an ordinary keyspace.
  *
  * Invariants: a shard of a copy has no `create` operation, so it never starts empty. Its only initial member is written
  * once. Until `finishCopy` its client key names the source, so that a repeated restore finds its own shards.
@@ -44,7 +44,7 @@ export function restoringKey(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
 
-/** True for a shard of a copy whose restore is in progress, or was interrupted. */
+/** True for a shard whose restore into a copy is in progress, or was interrupted. */
 export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): boolean {
   return shard?.clientKey.startsWith(RESTORING) === true;
 }

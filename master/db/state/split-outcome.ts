@@ -1,11 +1,13 @@
-/** The two outcomes of a split that is being prepared, which both give its children shard records, and its end. */
+/**
+ * Publishes or aborts a split that is being prepared, and ends it. Both outcomes create shard records for the children.
+ */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { growthOf } from "./keyspaces.js";
 import { retirementOf, type SplitChild, type SplitRecord } from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
-/** The children appear as deleted shards, so that the planner removes what hosts have made of them. */
+/** The children are recorded as deleted shards, so that the planner removes the replicas that hosts have created. */
 export function abortSplit(state: MasterState, split: SplitRecord, atMs: number): void {
   const parent = state.shards.get(split.shardId);
   if (parent === undefined) return;
@@ -25,7 +27,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   const keyspace = state.keyspaces.get(split.keyspace);
   if (parent === undefined || keyspace === undefined) return;
   const growth = growthOf(keyspace);
-  // Each earlier split has added one range, and used two numbers.
+  // Each earlier split has added one range, and used two shard numbers.
   const used = 2 * keyspace.ranges.length - growth.createdShards;
   for (const [at, child] of split.children.entries()) {
     const name = `${keyspace.name}-${used + at + 1}`;

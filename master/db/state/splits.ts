@@ -55,10 +55,10 @@ export interface SplitChild extends SlotBounds {
 
 /** How a keyspace grows. */
 export interface Growth {
-  /** How it was created, which a repeated creation is compared with. */
+  /** The number of shards at creation. A repeated request to create the keyspace is compared with it. */
   readonly createdShards: number;
   readonly wasCreatedAuto: boolean;
-  /** Masters split shards until there are so many. 0 = only on an operator's command. */
+  /** Masters split shards until the keyspace has this many. 0 = only on an operator's command. */
   readonly wanted: number | "auto";
   /** The operator has accepted long pauses on the way to `wanted`. */
   readonly allowsPause: boolean;

@@ -1,6 +1,6 @@
 /**
- * Checks that an operator's order may change a shard now. Orders use the same facts as repairs and balancing, and wait
- * for neither: if the masters are busy with the shard, the order is refused with the reason.
+ * Checks that an admin request may change a shard now. Admin requests use the same facts as repairs and balancing, but
+ * do not queue behind them: if the masters are busy with the shard, the request is refused with the reason.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";

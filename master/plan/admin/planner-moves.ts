@@ -2,9 +2,10 @@
  * Moves shards with the rule `balance=planner` towards the placements of the operator's planner module, one replica or
  * leadership at a time. The status of a shard says why a step is not taken.
  *
- * Invariants: a step passes the checks of an operator's order, and the limits of balancing. Only healthy shards move,
- * and the numbers of members never change. A replica or leadership does not return to a host within `coolMs`, so a
- * module that changes its mind all the time causes a limited number of copies and elections.
+ * Invariants: each step must pass the same checks as an admin request, and stay within the limits of balancing. Only
+ * healthy shards move, and the numbers of members never change. A replica or leadership does not return to a host
+ * within `coolMs`, so a module that keeps changing its answer causes only a limited number of snapshot transfers and
+ * elections.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -60,7 +61,7 @@ export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardSta
   return actions;
 }
 
-/** Lazy, because a step that is taken counts against the limits. */
+/** This is a generator, because computing a step already counts it against the limits. */
 function* stepsOf(ctx: PlanContext, facts: LedShard, wanted: ShardPlacement): Generator<Step> {
   const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
   yield move(ctx, facts, { name: "voter", members: facts.voters, hostIds: wanted.voters, why });

@@ -33,7 +33,7 @@ export interface AcceptedMove {
   readonly replicaId: ReplicaId;
   /** The open operation that already does the move; 0 = none. */
   readonly operationId: number;
-  /** Opens the operation. Undefined for a repeated order: the move is already in progress or done. */
+  /** Opens the operation. Undefined for a repeated request, whose move is already in progress or done. */
   readonly command: Command | undefined;
   /** Description of what will happen. */
   readonly lines: readonly string[];
@@ -76,7 +76,7 @@ export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
   return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, oldMember, host) };
 }
 
-/** Makes orders idempotent: returns a result if this move is already in progress or done, otherwise undefined. */
+/** Makes the request idempotent: returns a result if this move is already in progress or done, otherwise undefined. */
 function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveRequest): AcceptedMove | undefined {
   const shard = db.shards.get(shardId);
   const operation = db.operations.get(shard?.operationId ?? 0);
@@ -141,7 +141,7 @@ function isWantedThere(
   return matchNonVoterSlots(ctx, shard, { ...membership, nonVotings }).missing.length <= nonVoterSlots.missing.length;
 }
 
-/** Empty = the shard is spread over machines, zones and labels as well as before. */
+/** Returns an empty string if the move leaves the shard spread over machines, zones and labels as well as before. */
 function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, { hostId }: HostRecord): string {
   const { spec } = facts.shard;
   const { balance } = ctx.rules(spec);

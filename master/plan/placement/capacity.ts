@@ -1,9 +1,10 @@
 /**
- * The one rule for room. Repairs, drains, balancing, relief, splits, orders and `status` all ask here whether a host can
- * hold a replica. Copies that are planned or under way count, even if a report has a part of them already.
+ * Decides whether a host has the capacity for a replica. Repairs, drains, balancing, relief, splits, admin requests and
+ * `status` all ask here. Snapshot transfers that are planned or in flight count in full, even if a report already
+ * includes a part of them.
  *
- * A host that does not report a resource has room. So has every host for the repair of a shard of unknown size: the host
- * itself gives up a copy that does not fit.
+ * A host that does not report a resource counts as having enough of it. Every host may also take the repair of a shard
+ * of unknown size, because the host itself aborts a transfer that does not fit.
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ReportView } from "../../detect/index.js";
@@ -23,7 +24,7 @@ const LOW_BYTES = 256 * 1024 * 1024;
 
 export interface Lack {
   readonly resource: Resource;
-  /** The replica would fit without the copies that are under way, so the answer may change when they end. */
+  /** The replica would fit without the transfers that are in flight, so the answer may change when they end. */
   readonly isTemporary: boolean;
 }
 
@@ -31,24 +32,27 @@ export interface Lack {
 interface Account {
   readonly resource: Resource;
   readonly gauge: Gauge;
-  /** Sums of the copies that are planned or under way. */
+  /** The total needs of the transfers that are planned or in flight: after they have finished, and at their peak. */
   restBytes: number;
   peakBytes: number;
-  /** The copies that a forecast takes as done. */
+  /** The size of the replicas that a forecast treats as already moved here. */
   assumedBytes: number;
 }
 
 export class HostCapacity {
   readonly #reports: ReportView;
   readonly #accounts = new Map<HostId, readonly Account[]>();
-  /** A placement asks about one shard for many hosts. */
+  /** Caches the last lookup, because a placement asks about one shard for many hosts. */
   #leader: { readonly shardId: ShardId; readonly claim: LeaderClaim | undefined } | undefined;
 
   constructor(reports: ReportView) {
     this.#reports = reports;
   }
 
-  /** The resource in which a replica of the shard would pass the mark on this host; undefined = it fits. */
+  /**
+   * Returns the resource whose use would exceed the mark if this host took a replica of the shard; undefined if it
+   * fits.
+   */
   lackOf(hostId: HostId, shardId: ShardId, mark: Mark): Lack | undefined {
     let lack: Lack | undefined;
     for (const account of this.#accountsOf(hostId)) {
@@ -61,7 +65,10 @@ export class HostCapacity {
     return lack;
   }
 
-  /** For the answer to an operator's order: a line if the masters would not make this copy by themselves. */
+  /**
+   * Returns a warning for the reply to an admin request, if the masters would not place this replica here by
+   * themselves.
+   */
   warnings(hostId: HostId, shardId: ShardId): string[] {
     const name = this.lackOf(hostId, shardId, "repair")?.resource.name;
     return name === undefined ? [] : [`warning: ${tooSmallText(name, hostId, shardId)}`];
@@ -72,7 +79,7 @@ export class HostCapacity {
     return this.freeBytes(hostId, DISK) < LOW_BYTES || this.lackOf(hostId, shardId, "relief") !== undefined;
   }
 
-  /** Counts a copy that is planned or under way. */
+  /** Reserves capacity for a replica that is planned or being transferred. */
   countSnapshotTransfer(hostId: HostId, shardId: ShardId): void {
     for (const account of this.#accountsOf(hostId)) {
       const { restBytes, peakBytes } = this.#needOf(account.resource, hostId, shardId) ?? UNKNOWN_NEED;
@@ -81,7 +88,10 @@ export class HostCapacity {
     }
   }
 
-  /** For forecasts, whose copies are made one after the other: counts a copy as done. */
+  /**
+   * Counts a replica as already transferred. Forecasts assume that transfers run one by one, so their peaks do not add
+   * up.
+   */
   assume(hostId: HostId, shardId: ShardId): void {
     for (const account of this.#accountsOf(hostId)) {
       account.assumedBytes += this.#needOf(account.resource, hostId, shardId)?.restBytes ?? 0;
@@ -92,18 +102,21 @@ export class HostCapacity {
     for (const accounts of this.#accounts.values()) for (const account of accounts) account.assumedBytes = 0;
   }
 
-  /** The peak use of the resource by the copies to the host. */
+  /** The peak use of the resource by the transfers to the host. */
   comingBytes(hostId: HostId, resource: Resource): number {
     return this.#accountOf(hostId, resource)?.peakBytes ?? 0;
   }
 
-  /** The room below the limit after those copies; infinite if it is unknown. */
+  /** The free space below the limit after those transfers; infinite if it is unknown. */
   freeBytes(hostId: HostId, resource: Resource): number {
     const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};
     return gauge === undefined ? Number.POSITIVE_INFINITY : gauge.limitBytes - gauge.usedBytes - restBytes;
   }
 
-  /** True if the host is above the mark after it has freed `freedBytes`. One that refuses writes must free something. */
+  /**
+   * True if the host would still be above the mark after freeing `freedBytes`. A host that refuses writes counts as
+   * above the mark until it frees something.
+   */
   isAbove(hostId: HostId, resource: Resource, mark: Mark, freedBytes = 0): boolean {
     const gauge = this.#accountOf(hostId, resource)?.gauge;
     if (gauge === undefined) return false;
@@ -112,7 +125,7 @@ export class HostCapacity {
     );
   }
 
-  /** The room that the host gains when its replica of the shard leaves. */
+  /** The space that the host gains when its replica of the shard leaves. */
   freedBytes(hostId: HostId, resource: Resource, shardId: ShardId): number {
     const { overheadBytes = 0 } = this.#accountOf(hostId, resource)?.gauge ?? {};
     return overheadBytes + (this.#needOf(resource, hostId, shardId)?.restBytes ?? 0);

@@ -1,7 +1,7 @@
 /**
- * Determines which non-voting members a shard should have, and compares them with the existing ones. A slot is a place
- * in a group, a host to cover, or a place without a rule. Each slot takes at most one member, and as many slots as
- * possible are filled.
+ * Determines which non-voting members a shard should have, and compares them with the existing ones. A slot stands for
+ * one wanted member: of a `replica:` group, on a host that a `cover` rule matches, or on any host. Each slot takes at
+ * most one member, and as many slots as possible are filled.
  */
 
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";

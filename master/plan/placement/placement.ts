@@ -1,7 +1,7 @@
 /**
- * Chooses the host of a new replica: hard filters first, then the shard's placement rules, the spread over machines and
- * zones, room, the number of replicas (including planned ones), and finally the seed. Every rejected host has
- * a reason, so that the status "unplaceable" can be explained.
+ * Chooses the host of a new replica. After the hard filters, hosts are ranked by the shard's placement rules, the
+ * spread over machines and zones, free capacity, and their number of replicas (including planned ones). The seed breaks
+ * ties. Every rejected host has a reason, so that the status "unplaceable" can be explained.
  */
 
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -31,11 +31,11 @@ export interface PlacementRequest {
   readonly slot?: NonVoterSlot | undefined;
   /** Also accepts hosts that are silent or have only just returned, unless nobody expects them back. */
   readonly acceptsAbsent?: boolean;
-  /** The shard is at full strength, so it waits for a better spread however long that takes. */
+  /** The shard is fully replicated, so it waits for a host with a better spread, however long that takes. */
   readonly waitsForBetterSpread?: boolean;
-  /** The shard lacks a sound member. */
+  /** The shard lacks a healthy member. */
   readonly isUrgent?: boolean;
-  /** How far the replica may fill its host. Default: "repair". */
+  /** The capacity threshold up to which the replica may fill its host. Default: "repair". */
   readonly mark?: Mark | "none";
 }
 
@@ -43,9 +43,9 @@ export interface Unplaced {
   readonly waits: readonly Wait[];
   /** The same hosts may accept the replica later. */
   readonly temporary: boolean;
-  /** The hosts that the replica waits for because they are at their limit of copies. */
+  /** The hosts that could take the replica, but are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
-  /** One of them would take the replica if it had more of these. */
+  /** The resources for lack of which a host was rejected. */
   readonly lacks?: readonly ResourceName[];
 }
 
@@ -95,8 +95,9 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
 }
 
 /**
- * Balancing would undo a worse spread only minutes later, and until then one failure could stop the shard. So a host that
- * is only busy is waited for: by a drain always, and by a repair as long as the host keeps finishing copies.
+ * Balancing would correct a worse spread only minutes later, and until then one failure could stop the shard. So the
+ * placement waits for a better host that is merely busy: a drain always, and a repair as long as that host keeps
+ * finishing transfers.
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [matesOf(ctx, host, request.staying), ...spreadCost(ctx, request, host.hostId)];
@@ -104,14 +105,18 @@ function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostR
   return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);
 }
 
-/** 0 for a host that is not avoided. The worst is the one that has just failed as the target of this shard. */
+/**
+ * Returns 0 for a host that is not avoided. The highest value is for the host that has just failed as this shard's
+ * target.
+ */
 function aversionTo(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): number {
   return hostId === avoid ? 3 : ctx.additions.badTargets.has(hostId) ? 2 : Number(ctx.isAvoided(hostId));
 }
 
 /**
  * The least loaded of a few random hosts is nearly as good as the least loaded of all, and after a host failure many
- * replicas need a place at once. Returns undefined unless the best host is ideal; then all hosts are checked.
+ * replicas need a host at the same time. Returns undefined unless the best of them is ideal; the caller then checks all
+ * hosts.
  */
 function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | undefined {
   const some: HostRecord[] = [];
@@ -131,7 +136,7 @@ export function isLackOfCapacity(obstacle: HostObstacle | undefined, resource: R
   return obstacle?.kind === "noRoom" && obstacle.name === resource;
 }
 
-/** True if the host is fit, and only work that is under way keeps the replica from it. */
+/** True if the host is suitable, and only work in flight keeps it from taking the replica. */
 function endsSoon({ kind }: HostObstacle): boolean {
   return kind === "busy" || kind === "filling" || kind === "clearing";
 }
@@ -150,7 +155,8 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (host.draining) return { kind: "draining" };
   if (isTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
-  // A host that has stopped failing is better than none. A new master would not know its past at all.
+  // A host that was failing but is stable now is better than no host. A newly started master would not even know its
+  // history.
   const isLastResort = state === "Failing" && request.isUrgent === true && isSteadyNow(ctx, host.hostId);
   if (state !== "Up" && !isLastResort && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
     return { kind: "state", name: state };
@@ -188,8 +194,8 @@ function isExpectedBack(
 }
 
 /**
- * Copies to a host share its bandwidth, so more large ones at once would end no sooner. They would all end together,
- * and their restores would stall the host's clients.
+ * Transfers to a host share its bandwidth, so running more large ones concurrently would not finish them sooner. They
+ * would all finish together, and restoring their snapshots would stall the host's clients.
  */
 export function isBusy(
   ctx: PlanContext,
@@ -240,7 +246,7 @@ function alike(ctx: PlanContext, key: string, value: string | undefined, hostIds
 
 interface Choice {
   readonly host: HostRecord;
-  /** The host is not `avoid`, has enough room, and shares no failure domain with the members that stay. */
+  /** The host is not avoided, has enough free capacity, and shares no failure domain with the members that stay. */
   readonly isIdeal: boolean;
 }
 
@@ -278,7 +284,10 @@ export function compareRanks(a: readonly number[], b: readonly number[]): number
   return 0;
 }
 
-/** Costs of a host next to the members that stay: placement rules in their order, then machine, zone and region. */
+/**
+ * Ranks a host by what it shares with the members that stay: first the placement rules in their order, then machine,
+ * zone and region. Lower is better.
+ */
 export function spreadCost(
   ctx: PlanContext,
   request: Pick<PlacementRequest, "spec" | "role" | "staying">,

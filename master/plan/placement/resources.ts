@@ -1,9 +1,9 @@
 /**
- * The resources of a host: disks and heap. Each resource says how much of it a host uses, where its marks are, and what a replica
- * needs. capacity.ts does the arithmetic for all of them.
+ * The resources of a host: disks and heap. Each resource says how much of it a host uses, where its thresholds
+ * ("marks") are, and how much a replica needs. capacity.ts does the arithmetic for all of them.
  *
- * Invariant: the marks rise from `balance` over `relief` to `repair`. So no optional move starts a relief, and a replica
- * that relief has moved does not move back.
+ * Invariant: `balance` < `relief` < `repair`. So an optional move never fills a host enough to trigger relief, and a
+ * replica that relief has moved does not move back.
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
 import { keptFreeBytes } from "../../../shared/types/disk-state.js";
@@ -11,10 +11,11 @@ import { HEAP_SHARES, heapText } from "../../../shared/types/heap.js";
 import { storageOf } from "../../../shared/types/storage.js";
 
 /**
- * - balance: the most that an optional move may leave on its target.
- * - relief: above it, replicas are moved away. A move for a better spread may fill a host up to it.
- * - repair: the limit for repairs and drains, and for the peak of every automatic copy.
- * - order: above it, the order of an operator is refused. Between `repair` and this mark it gets a warning.
+ * A threshold for the use of a resource:
+ * - balance: an optional move may fill its target up to here.
+ * - relief: above it, replicas are moved away. A move for a better spread may fill a host up to here.
+ * - repair: the limit for repairs and drains, and for the peak of every automatic transfer.
+ * - order: above it, an admin request is refused. Between `repair` and this mark it gets a warning.
  */
 export type Mark = "balance" | "relief" | "repair" | "order";
 export type ResourceName = "disk" | "heap";
@@ -23,9 +24,9 @@ export interface Gauge {
   /** Includes what other programs, or the application, use. */
   readonly usedBytes: number;
   readonly limitBytes: number;
-  /** The part of `usedBytes` that shards take, at most. */
+  /** An upper bound of the part of `usedBytes` that shards use. */
   readonly dataBytes: number;
-  /** Freed by any replica that leaves, beside its own size. */
+  /** What any departing replica frees in addition to its own size. */
   readonly overheadBytes: number;
   /** The host refuses writes. */
   readonly isFull: boolean;
@@ -33,7 +34,7 @@ export interface Gauge {
   readonly warning: string;
 }
 
-/** The use of a replica when its copy is done, and its highest use on the way. */
+/** How much of a resource a replica uses after its transfer, and at the peak during the transfer. */
 export interface Need {
   readonly restBytes: number;
   readonly peakBytes: number;
@@ -43,16 +44,19 @@ export interface Resource {
   readonly name: ResourceName;
   /** Undefined if the host does not report the resource. */
   gaugeOf(load: HostLoad): Gauge | undefined;
-  /** The use at the mark, for a host whose shards grow by `addedBytes`. */
+  /** The threshold in bytes, for a host whose shards grow by `addedBytes`. */
   bytesAt(mark: Mark, gauge: Gauge, addedBytes: number): number;
-  /** From the row of the shard's leader, and the versions of both hosts. Undefined if the shard takes none. */
+  /**
+   * Estimates the need from the leader's report and the versions of both hosts. Undefined if the shard does not use the
+   * resource.
+   */
   needOf(leader: ClusterInfo, fromVersion: string, toVersion: string): Need | undefined;
 }
 
 export const UNKNOWN_NEED: Need = { restBytes: 0, peakBytes: 0 };
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, order: Number.POSITIVE_INFINITY };
-/** The largest size of a log. A repair need not leave more than this, however large the disk is. */
+/** The maximum size of a host's log. A repair never has to leave more than this free, however large the disk is. */
 const LOG_BYTES_MAX = 2 ** 30;
 
 function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge | undefined {
@@ -73,13 +77,13 @@ export const DISK: Resource = {
   bytesAt: (mark, { limitBytes }) =>
     Math.max(DISK_SHARES[mark] * limitBytes, mark === "repair" ? limitBytes - LOG_BYTES_MAX : 0),
   needOf({ load }) {
-    // A shard on disk has the received snapshot beside its state for a while. A shard in memory keeps two snapshots.
+    // An on-disk shard briefly holds both the received snapshot and its state. An in-memory shard keeps two snapshots.
     const peakBytes = 2 * (load?.sizeBytes ?? 0);
     return { restBytes: load?.heapBytes === undefined ? peakBytes / 2 : peakBytes, peakBytes };
   },
 };
 
-/** A log on a disk of its own. It takes no snapshots, so the size of a shard does not matter there. */
+/** A separate disk for the log. It stores no snapshots, so the size of a shard does not matter there. */
 const LOG_DISK: Resource = {
   ...DISK,
   gaugeOf: (load) => (load.dataSizeBytes ? diskGauge(load, load.diskFreeBytes, load.diskSizeBytes) : undefined),
@@ -88,11 +92,11 @@ const LOG_DISK: Resource = {
 
 const { nearlyFull, relieved, planned } = HEAP_SHARES;
 const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, order: planned };
-/** A report lags behind the heap of a shard by up to 1/16, and an estimate may be too low by as much. */
+/** A shard's reported heap use may be outdated by up to 1/16, and the estimate itself may be too low by as much. */
 const HEAP_ERROR = 9 / 8;
 /**
- * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. A tree takes `factor`
- * times the encoded size with `itemBytes` added, so that a tiny object does not seem to be free.
+ * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. A tree is estimated as
+ * `factor` × (encoded size + `itemBytes`), so that a tiny object does not appear to cost nothing.
  */
 const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
@@ -106,7 +110,8 @@ export const HEAP: Resource = {
     return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
-    // A host whose heap is mostly its application's refuses no writes, so only the end of its process is to be feared.
+    // A host whose heap is mostly used by its application refuses no writes. The only risk there is running out of
+    // memory.
     const isMinor = dataBytes + addedBytes < HEAP_SHARES.data * limitBytes;
     return (isMinor ? HEAP_SHARES.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },

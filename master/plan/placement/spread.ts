@@ -1,14 +1,14 @@
 /**
- * Knows the shards whose voters are not spread as their rules ask: more of them share a machine, a zone or a label of a
- * `vary` rule than the hosts in use make necessary. That depends on shard 0 alone, so a shard is checked only when its
- * record or the hosts change, and a quiet shard costs a plan nothing.
+ * Tracks the shards whose voters are not spread as their rules ask: more of them share a machine, a zone or the label
+ * of a `vary` rule than the available hosts make necessary. That depends on shard 0 alone, so a shard is checked only
+ * when its record or the hosts change, and an unchanged shard costs nothing.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
 import { fits, labelOf, parseRules } from "./placement-rules.js";
 
-/** A label, and the fewest voters that have to share one of its values. */
+/** A label, and the number of voters that unavoidably share one of its values with the available hosts. */
 interface Demand {
   readonly key: string;
   readonly domainOf: (host: HostRecord) => string;
@@ -66,7 +66,7 @@ function* idsOf({ shards }: MasterView): Generator<ShardId> {
   for (const { shardId } of shards.values()) yield shardId;
 }
 
-/** All that decides which voters a host may take. */
+/** Everything about a host that decides which voters it may take, as a string for comparison. */
 function placeText(host: HostRecord | undefined): string {
   return JSON.stringify(host && [host.labels, host.region, host.apps, host.admitted, host.draining, host.removed]);
 }

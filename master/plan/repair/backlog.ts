@@ -1,11 +1,11 @@
-/** Explains that repairs wait for a limit of copies, and estimates how long all of them will take. */
+/** Explains that repairs are queued behind a limit, and estimates how long all of them will take. */
 
 import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlanView } from "../types.js";
 import type { Wait } from "../waits.js";
 
-/** Number of finished copies whose mean duration is used. Older ones may have had other sizes or limits. */
+/** Number of finished transfers whose mean duration is used. Older ones may have had other sizes or limits. */
 const SAMPLES_MAX = 20;
 const SAMPLE_AGE_MS_MAX = 3_600_000;
 

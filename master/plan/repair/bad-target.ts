@@ -1,8 +1,8 @@
 /**
- * Gives up the target of an operation that keeps failing, makes no progress, or is far slower than others. The next
- * operation then chooses another host.
+ * Abandons the target host of an operation if that host keeps failing, makes no progress, or is far slower than others.
+ * The next operation then chooses another host.
  *
- * Invariant: the only possible copy is never given up for being slow.
+ * Invariant: if no other host could take the replica, the transfer is never abandoned for being slow.
  */
 import { spanText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
@@ -27,7 +27,7 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
     return "the new host keeps failing";
   if (problem === undefined) return undefined;
-  // A move is not urgent: it may be slow, and needs no other host to be given up.
+  // A move is not urgent. So it may be slow, and it may be abandoned even if there is no other host.
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (problem.kind === "stalled") return `the new replica has got no further for ${spanText(problem.forMs)}`;
@@ -35,12 +35,18 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
 }
 
-/** A member without data can be removed first, and its host can then take the copy. */
+/**
+ * True if the old member's own host could take the new replica. That needs a member without data, which can be removed
+ * first.
+ */
 export function canTakeItsPlace(ctx: PlanContext, old: MemberFacts | undefined): boolean {
   return old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up";
 }
 
-/** `excludeFailedTargets`: the copy will finish eventually, so a recently failed target is no alternative. */
+/**
+ * `excludeFailedTargets` is for a transfer that is slow but will finish. A recently failed target is no better than
+ * that.
+ */
 function hasOtherHost(
   ctx: PlanContext,
   facts: ShardFacts,

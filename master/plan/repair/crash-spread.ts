@@ -1,8 +1,9 @@
 /**
- * Finds shards that seem to crash their hosts, as through a command that exhausts the heap. A new replica would take the
- * crashes to a further host, and to all shards there, so such a shard gets none.
+ * Finds shards that seem to crash their hosts, for example through a command that exhausts the heap. A new replica
+ * would crash one more host, and harm all shards there, so such a shard gets none.
  *
- * Invariant: one host that crashes is blamed itself, also if it does so in a copy. The second one blames the shard.
+ * Invariant: if only one host crashes, the host is blamed, even if it crashed while receiving the shard. The shard is
+ * blamed only when a second host crashes.
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import { targetOf } from "../../db/index.js";
@@ -21,7 +22,7 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
   };
   const hosts = voters.map(({ hostId }) => hostId);
   if (hosts.length > 1 && hosts.every(crashes)) return hosts;
-  // Once no voter is on a host that crashes or is dead, the cause is gone, or the crashes had another one.
+  // If no voter is on a crashing or dead host any more, the problem is gone, or the shard was not its cause.
   if (!hosts.some((hostId) => crashes(hostId) || ctx.host(hostId)?.fresh !== true)) return [];
   const crashed = new Set<HostId>();
   for (const copy of ctx.additions.of(shard.shardId).filter((one) => isFollowed(ctx, one))) {
@@ -33,8 +34,9 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
 }
 
 /**
- * True if the target entered a crash loop during the copy or soon after it, or died before its replica had caught up. A
- * later death says nothing about the shard: preemptible machines die one after another. A copy that never began is harmless.
+ * True if the target entered a crash loop during the transfer or soon after it, or died before its replica had caught
+ * up. A later death says nothing about the shard, because preemptible machines die one after another. A transfer that
+ * never began cannot have caused a crash.
  */
 function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: ReplicaAddition): boolean {
   const host = ctx.host(to);
@@ -44,6 +46,6 @@ function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Replica
   const hasCaughtUp =
     operation.state === "done" || operation.step > operation.steps.findIndex(({ kind }) => kind === "catchUp");
   if (host.state === "Down" && !hasCaughtUp) failedMs.push(host.ageMs);
-  // A failure is dated by the last report before it.
+  // The time of a failure is that of the host's last report before it.
   return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
 }

@@ -1,7 +1,8 @@
 /**
- * Finds the shards that need a change of members while the host of their leader gets no requests over NATS. Only a leader
- * can change the members, so the masters ask it on its API port to hand over (master/loop/api-transfers.ts). A shard that
- * needs nothing keeps such a leader: silence on NATS alone moves nothing.
+ * Finds the shards that need a membership change while their leader's host receives no requests over NATS. Only a
+ * leader can change the members, so the masters ask it on its API port to transfer the leadership
+ * (master/loop/api-transfers.ts). A shard that needs no change keeps such a leader: silence on NATS alone moves
+ * nothing.
  */
 import type { PlanContext } from "../context.js";
 import { leaderObstacle } from "../eligibility.js";
@@ -10,14 +11,17 @@ import type { ShardFacts } from "../shard-facts.js";
 import type { ApiTransfer } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
-/** A leader that reports is taken for deaf at this attempt of a step, if it has not even refused it. */
+/**
+ * If a step reaches this attempt without even a refusal, its leader still reports but evidently receives no requests.
+ */
 const UNANSWERED_ATTEMPT = 3;
 
 export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiTransfer | undefined {
   const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
   if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;
   const able = facts.voters.filter((m) => m.hostId !== hostId && leaderObstacle(ctx, facts, m, "cutOff") === undefined);
-  // By chance, because a voter may lag unseen while its leader does not report.
+  // The choice is random, because a voter may be lagging without the masters knowing it while its leader does not
+  // report.
   const next = able[ctx.pick(facts.shard.shardId, Math.max(1, able.length))];
   return next && { hostId, replicaId: next.replicaId };
 }

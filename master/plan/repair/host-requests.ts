@@ -61,7 +61,7 @@ export function hasAttemptExpired(ctx: PlanContext, { shardId, operationId, step
     .hasLasted("attempt", retryDelayMs(ctx, attempt), `${operationId}.${step}.${attempt}`);
 }
 
-/** Why the host of a new replica is given up; undefined = it works or may come back. */
+/** Why the operation abandons the host of its new replica; undefined if the host works or may come back. */
 export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaPlace): string | undefined {
   const [record, host] = [ctx.view.db.hosts.get(hostId), ctx.host(hostId)];
   if (record === undefined || record.removed) return "the new host is removed";

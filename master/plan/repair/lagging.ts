@@ -1,6 +1,6 @@
 /**
  * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
- * early. progress.ts decides when such a member is given up.
+ * early. progress.ts decides when such a member is replaced.
  */
 
 import { counted } from "../../../shared/text/count.js";
@@ -9,10 +9,15 @@ import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
 
-/** An unreached host is named for this long afterwards, because its members come and go with each new connection. */
+/**
+ * `status` names an unreachable host for this long after the last evidence, because each new connection briefly hides
+ * the problem.
+ */
 const NAMED_MS_MAX = 120_000;
 
-/** Says that the new member has its snapshot, but does not gain on the log; empty = it does, or there is none. */
+/**
+ * Says that the new member has its snapshot, but is not catching up with the log. Otherwise returns an empty string.
+ */
 export function lagText(ctx: PlanContext, { operation, leader, members }: ShardFacts): string {
   const step = operation?.steps[operation.step];
   const member = step?.kind === "catchUp" ? members.find((m) => m.replicaId === step.targets[0]?.replicaId) : undefined;
@@ -26,7 +31,7 @@ export function lagText(ctx: PlanContext, { operation, leader, members }: ShardF
   return `${what}: ${evidence}; check the network and the load of that host, or write less`;
 }
 
-/** Remembers the pairs of hosts between which a leader does not hear a voter, or cannot bring it forward. */
+/** Remembers the pairs of hosts between which a leader does not hear a voter, or cannot replicate entries to it. */
 export function noteUnreached(ctx: PlanContext, { leader, voters }: ShardFacts): void {
   const { memberSilentMs } = ctx.view.config;
   for (const { replicaId, hostId, condition, live, trouble, progress: tracked } of voters) {
@@ -42,8 +47,9 @@ export function noteUnreached(ctx: PlanContext, { leader, voters }: ShardFacts):
 }
 
 /**
- * The hosts to name, each with the peers that it has lately had a gap with. Either end of a gap may be at fault, as a
- * host that receives nothing may lead. So the host with the most peers is named first, and explains their gaps.
+ * The hosts to name in `status`, each with the peers to which its link has recently been broken. Either end of a broken
+ * link may be at fault, because even a host that receives nothing may be a leader. So the host with the most broken
+ * links is named first, and its peers are not named again for the same links.
  */
 export function unreachedHosts(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();

@@ -59,7 +59,8 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (facts.leader === undefined) return waiting(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
-  // Shard 0 blames a failure on the replica of the current step, and that must be the new one.
+  // Shard 0 records a failure against the replica of the current step. Advance past the removal first, so that the new
+  // replica is blamed and not the old one.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
     const failure = finish(ctx, { ...operation, step }, end.state, end.note);
@@ -149,7 +150,7 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
     return { state: "canceled", note: "the replica to replace is gone, and the shard has enough voters" };
   }
-  // If the old replica returns before the promotion, keeping it is better than finishing the copy.
+  // If the old replica returns before the promotion, keeping it is better than finishing the transfer.
   if (
     back?.condition === "running" &&
     back.eviction === undefined &&
@@ -163,8 +164,8 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
 
 /**
  * Only the replacement of a lost voter is urgent. Any other operation is canceled if a voter or witness is lost, and
- * the copied data is used for the next one. An operation that has removed its old voter or added its witness is
- * completed.
+ * the next operation reuses the data that was transferred. An operation that has already removed its old voter or added
+ * its witness is completed.
  */
 function cancelForLostVoter(
   facts: ShardFacts,
@@ -194,7 +195,7 @@ function whyNotMove(
   if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
-  // A move has no time limit, and so must not keep a repair waiting. The repair takes over its copy.
+  // A move has no time limit, so it must not keep a repair waiting. The repair reuses the move's new member.
   const unhealthy = facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m));
   if (unhealthy !== undefined)
     return { state: "canceled", note: `replica ${unhealthy.replicaId} on ${unhealthy.hostId} is replaced first` };
@@ -234,8 +235,8 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace)
 }
 
 /**
- * After the promotion the new replica stays and the old one is removed, even if it has returned: the copy is paid
- * for. The exception is a new replica that died while the old one is live.
+ * After the promotion, the new replica stays and the old one is removed, even if it has returned: the expensive
+ * transfer is already done. The exception is a new replica that died while the old one is live.
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
@@ -249,7 +250,8 @@ function whyEndAfterPromotion(
   if (trouble !== undefined || !old.live) return trouble;
   const added = memberOf(facts, newMember);
   if (added === undefined || added.live) return undefined;
-  // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
+  // In a move or drain the old replica is live all the time, so a new replica that is briefly slow is no reason to
+  // cancel.
   const mayRecover = !added.lost && !isUnreliable(added) && whyHostLost(ctx, newMember) === undefined;
   if ((operation.kind === "move" || old.eviction !== undefined) && mayRecover)
     return checkStepTimeout(ctx, operation, added);
@@ -317,8 +319,8 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
 }
 
 /**
- * A leader hands over its shard before it is removed, so that the shard needs no election. After some time it is
- * removed anyway.
+ * A leader transfers its leadership before it is removed, so that the shard needs no election. If the transfer does not
+ * succeed in time, it is removed anyway.
  */
 function moveLeaderBeforeRemoval(
   running: RunningOperation,
@@ -333,8 +335,9 @@ function moveLeaderBeforeRemoval(
 }
 
 /**
- * The leader sends the copy, and a new leader would begin it again. So before a large copy the leadership leaves a host
- * that is taken out of use or slow. After some time the copy begins anyway.
+ * The leader sends the snapshot, and a new leader would start it again. So before a large snapshot is sent, the
+ * leadership leaves a host that is slow or taken out of use. If that does not succeed in time, the snapshot is sent
+ * anyway.
  */
 function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
   const from = facts.leader?.hostId ?? "";
@@ -349,8 +352,8 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outc
 }
 
 /**
- * When copies keep failing, or a member that runs does not catch up, the cause may be the leader's own line. So the copy
- * comes from another leader, if possible.
+ * When snapshot transfers keep failing, or a running member does not catch up, the cause may be the leader's own
+ * network link. So another leader sends the snapshot, if possible.
  */
 function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
   const term = facts.leader?.info.term ?? 0;

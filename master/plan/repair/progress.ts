@@ -1,10 +1,11 @@
 /**
  * Keeps one progress record for each member that is not caught up, and judges it. Every rule that asks whether a member
- * has stopped advancing reads this record: the step timeouts, the search for a better target, and the notes in `status`.
+ * has stopped advancing reads this record: the step timeouts, the search for a better target, and the notes in
+ * `status`.
  *
- * Invariants: a new leader sends from the beginning, so it restarts the measurement. Loading a snapshot counts as progress
- * for as long as a slow disk would need. A copy that waits for its sender, or is slow because of the sender, does not
- * count against its target.
+ * Invariants: a new leader sends from the beginning, so it restarts the measurement. Loading a snapshot counts as
+ * progress for as long as a slow disk would need. A transfer that waits for its sender, or is slow because of the
+ * sender, does not count against its target.
  */
 
 import type { MemberProgress } from "../../../shared/types/control.js";
@@ -17,11 +18,14 @@ import { makesNoProgress } from "../member-condition.js";
 import type { ProgressRecord } from "../memory.js";
 import { transferWeight } from "./transfer-weight.js";
 
-/** A copy is far slower than others at this factor. */
+/** A transfer counts as slow if others are faster by this factor. */
 const FAR = 10;
-/** Each failure of the shard multiplies the tolerance, so that a cause which moves along ends the search. */
+/**
+ * Each failed operation of the shard multiplies that factor by this. If the shard itself is the cause, every target is
+ * slow, and the search for a faster one must end.
+ */
 const GROWTH = 4;
-/** Stands for the speed of other hosts until a copy has shown it, and for that of a slow disk. */
+/** The assumed speed of other hosts until a transfer has measured it. It is also the assumed speed of a slow disk. */
 const ASSUMED_BYTES_PER_SECOND = 1_000_000;
 
 export interface Follower {
@@ -64,11 +68,11 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const isAtSameBest = isSameStep && best?.furthestBytes === furthestBytes && best.smallestGap === smallestGap;
   const awaitsTurn =
     follower.step !== undefined && match === 0 && sentBytes === 0 && isBehindSmallCopies(ctx, follower);
-  // A member that still stores entries under overload is slower than the clients, which is no fault.
+  // Under overload, a member may keep storing entries and still fall behind the clients. That is not its fault.
   const isOutpaced =
     follower.step === undefined && match > (last?.match ?? 0) && isUnderOverload(ctx, follower.hostId, leader);
   const isExcused = isOutpaced || (furthestBytes === 0 && (awaitsTurn || isQueued(ctx, follower)));
-  // Without a snapshot, the share of the log that has arrived stands for the share of the data.
+  // If no snapshot is sent, estimate the transferred data from the fraction of the log that has arrived.
   const loggedBytes = furthestBytes === 0 ? (sizeOf(follower) * match) / Math.max(1, commit) : 0;
   const doneBytes = copy === undefined ? loggedBytes : furthestBytes;
   const record: ProgressRecord = {
@@ -155,21 +159,27 @@ export function checkProgress(
   const othersPerSecond = speedElsewhere(ctx, hostId);
   const far = FAR * GROWTH ** (shard.failure?.count ?? 0);
   const isSlow = far * Math.max(bytesPerSecond, speedTo(ctx, hostId)) < othersPerSecond;
-  // A copy that is nearly done ends sooner than a new one.
+  // A slow transfer that is nearly done still finishes sooner than a new one.
   const leftMs = (1_000 * (sizeBytes - doneBytes)) / bytesPerSecond;
   const isWorthIt = leftMs > limitMs + (1_000 * FAR * sizeBytes) / othersPerSecond;
   if (!isSlow || !isWorthIt || isSenderSlow(ctx, follower, othersPerSecond / far)) return undefined;
   return { kind: "slow", bytesPerSecond, othersPerSecond };
 }
 
-/** A host sends and receives only a few snapshots at a time. The copies that hold the places are measured themselves. */
+/**
+ * A host sends and receives only a few snapshots at a time, so a transfer may be queued. The transfers ahead of it have
+ * their own progress records.
+ */
 function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolean {
   const others = ctx.additions.streams.filter(({ shardId }) => shardId !== shard.shardId);
   if (others.some(({ from, to }) => from === leader.hostId && to !== hostId)) return true;
   return others.some(({ to }) => to === hostId) && FAR * speedTo(ctx, hostId) >= speedElsewhere(ctx, hostId);
 }
 
-/** Hundreds of small copies queue for one host, and end too quickly to appear in reports. Their completions show progress. */
+/**
+ * Hundreds of small transfers queue for one host, and finish too quickly to appear in reports. As long as some of them
+ * complete, the queue is moving.
+ */
 function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: Follower): boolean {
   const sinceDoneMs = ctx.additions.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
   return sinceDoneMs <= ctx.view.config.timing.suspectMs && transferWeight(ctx.view, shard.shardId) < 1;
@@ -183,7 +193,9 @@ function isSenderSlow(ctx: PlanContext, { leader, hostId }: Follower, belowBytes
   return isSlow && new Set(others.map(({ to }) => to)).size > 1;
 }
 
-/** The speed at which the host is known to receive: that of its running copies together, or of a finished one. */
+/**
+ * The speed at which the host is known to receive: the sum of its running transfers, or the speed of a finished one.
+ */
 function speedTo(ctx: PlanContext, hostId: HostId): number {
   const running = ctx.additions.streams.reduce(
     (sum, { to, bytesPerSecond }) => sum + (to === hostId ? bytesPerSecond : 0),
@@ -195,7 +207,7 @@ function speedTo(ctx: PlanContext, hostId: HostId): number {
   );
 }
 
-/** The best speed of copies to other hosts. Short ones prove only that a host is at least that fast. */
+/** The best speed of transfers to other hosts. A short transfer only gives a lower bound of a host's speed. */
 function speedElsewhere(ctx: PlanContext, hostId: HostId): number {
   const samples = ctx.additions.samples.filter(({ to }) => to !== hostId);
   const speeds = [...samples, ...ctx.additions.streams.filter(({ to }) => to !== hostId)].map(

@@ -1,4 +1,4 @@
-/** Opens the operations that shards need, most urgent first, within the copy limits. */
+/** Opens the operations that shards need, most urgent first, within the limits for concurrent repairs. */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Command } from "../../db/index.js";

@@ -3,12 +3,12 @@
  *
  * Invariant (M9): while a lost voter is replaced, each step survives every set of further failures that the shard
  * survived before it. With an odd number of voters and witnesses, a promotion raises the quorum. Three voters of which
- * one is lost would become four with a quorum of three, and the shard would depend on the newcomer. So the lost voter
+ * one is lost would become four with a quorum of three, and the shard would depend on the new member. So the lost voter
  * is removed first, which never raises the quorum. With an even number the promotion leaves the quorum as it is, and
  * comes first. It also comes first if the old voter runs, as the shard would be weaker without it.
  *
  * The order is decided again in every pass, whatever the order of the recorded steps. The old voter may die or return
- * during the copy, and masters of versions 0.1 and 0.2 always record the promotion first.
+ * during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
 import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
@@ -36,7 +36,8 @@ export function stepToTake(
   const [newMember, old] = [memberOf("join"), memberOf("remove")];
   if (newMember === undefined || old === undefined) return current;
   const promotion = newMember.role === "nonVoting" ? stepOf("promote") : undefined;
-  // Before the promotion even a lost voter stays: it may return, and is then worth more than a failed successor.
+  // Before the promotion even a lost voter stays. If the new member fails, the old voter may still return with its
+  // data.
   if (!newMember.live && (promotion !== undefined || old.live)) {
     return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
   }
@@ -50,14 +51,14 @@ export function stepToTake(
 }
 
 /**
- * True if the old voter contributes nothing to the quorum; undefined = not known yet. A voter that has to leave anyway
- * is not given the whole time until its host is Down. Its leader's evidence decides, once the leader has had the time
- * to miss it and to report that.
+ * True if the old voter contributes nothing to the quorum; undefined if that is not known yet. A voter that has to
+ * leave anyway need not wait until its host is Down. The leader's report decides, once the leader has had enough time
+ * to notice a silence and to report it.
  */
 function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
   if (old.lost) return true;
   if (old.condition === "running") return false;
-  // The voter runs and its host has no fault, so the leader's own line may be why the leader hears nothing of it.
+  // The voter runs and its host has no fault, so the leader's own network link may be why the leader does not hear it.
   if (old.condition === "unconfirmed" && old.eviction === "lagging") return false;
   const { memberSilentMs } = ctx.view.config;
   const timers = ctx.memory.member(shard.shardId, old.replicaId);

@@ -1,6 +1,6 @@
 /**
- * The recent and the open operations that add a replica, and what they say about their targets. They are replicated
- * state, so a new leading master knows them, too. Made at most once in a pass.
+ * The recent and open operations that add a replica, and what they show about their target hosts. Operations are
+ * replicated state, so a new leading master knows them, too. This summary is built at most once per pass.
  */
 import type { CopyProgress } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -12,26 +12,29 @@ import type { PlanView } from "../types.js";
 export interface ReplicaAddition {
   readonly operation: Operation;
   readonly to: HostId;
-  /** Time since it began, and since it ended; 0 while it is open. */
+  /** The time since the operation began, and the time since it ended. `endedMs` is 0 while it is open. */
   readonly ageMs: number;
   readonly endedMs: number;
 }
 
-/** A snapshot that is under way. */
+/** A snapshot transfer in flight. */
 interface Stream extends CopyProgress {
   readonly shardId: ShardId;
   readonly from: HostId;
   readonly to: HostId;
 }
 
-/** The speed of a finished copy, with the time of its other steps. */
+/** The speed of a finished transfer. Its duration includes the other steps of its operation. */
 interface Sample {
   readonly to: HostId;
   readonly tookMs: number;
   readonly bytesPerSecond: number;
 }
 
-/** A finished copy shows the speed of its host for this many times `downMs`. Load changes it. */
+/**
+ * A finished transfer counts as evidence of its host's speed for this many times `downMs`, because the speed changes
+ * with the load.
+ */
 const SAMPLE_AGE = 6;
 /** A host is avoided for this many times `downMs` after its first failure as a target. */
 const AVOIDED_FIRST = 4;
@@ -40,11 +43,11 @@ export class ReplicaAdditions {
   readonly streams: Stream[] = [];
   readonly samples: Sample[] = [];
   /**
-   * The hosts to which a copy has lately failed, with the note of that operation. A host stays here twice as long after
-   * each further failure.
+   * The hosts to which a transfer has recently failed, with the note of that operation. Each further failure doubles
+   * the time for which a host stays here.
    */
   readonly badTargets = new Map<HostId, string>();
-  /** For each host, the time since a copy to it last succeeded. */
+  /** For each host, the time since a transfer to it last succeeded. */
   readonly lastDoneMs = new Map<HostId, number>();
   readonly #byShard = new Map<ShardId, ReplicaAddition[]>();
 
@@ -64,7 +67,7 @@ export class ReplicaAdditions {
       if (state === "done") this.lastDoneMs.set(to, endedMs);
       if (state !== "failed") continue;
       const last = failures.get(to);
-      // Copies that ran at the same time failed for one cause.
+      // Transfers that ran concurrently failed for the same reason, so they count as one failure.
       failures.set(to, { count: last === undefined ? 1 : last.count + Number(ageMs <= last.endedMs), ...copy });
     }
     for (const [hostId, { count, endedMs, operation }] of failures) {
@@ -87,7 +90,7 @@ export class ReplicaAdditions {
     this.samples.push({ to, tookMs, bytesPerSecond: (1_000 * sizeBytes) / tookMs });
   }
 
-  /** Those of the last `failCoolMaxMs`. */
+  /** The additions to this shard within the last `failCoolMaxMs`. */
   of(shardId: ShardId): readonly ReplicaAddition[] {
     return this.#byShard.get(shardId) ?? [];
   }

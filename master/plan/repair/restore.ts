@@ -1,13 +1,13 @@
 /**
- * Brings back a shard of which no member has data any more: one host makes a replica from an exported snapshot, as the
- * only member of the next lineage. Normal repair then adds the other members.
+ * Brings back a shard of which no member has data any more: one host creates a replica from an exported snapshot, as
+ * the only member of the next lineage. Normal repair then adds the other members.
  *
- * Invariants: the host and the replica id are committed before the first request, so a new master cannot start a second
- * copy. No request is sent while a member with data may exist. As after `recover`, a pause or a large outage does not
- * stop it.
+ * Invariants: the host and the replica id are committed before the first request, so a new master cannot restore the
+ * shard a second time. No request is sent while a member with data may exist. As after `recover`, a pause or a large
+ * outage does not stop the restore.
  *
  * The operation is a `makeUp` whose only step is `goOnAlone`, which masters of every version can store. Its reason
- * begins with the directory of the export (`reasonOf`, `sourceOf`).
+ * begins with the directory of the export (`PHRASES.restoreFrom`, `restoreSourceOf`).
  */
 import { isCopyGivenUp, PHRASES, restoreSourceOf } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
@@ -30,7 +30,7 @@ export interface RestoreSpec {
   readonly hostId: HostId;
   /** Commands that end the operation waiting for the lost leader, if there is one, and open the restore. */
   readonly commands: readonly Command[];
-  /** Silent hosts of former members. The order declares them lost. */
+  /** Silent hosts of former members. The restore declares them lost. */
   readonly silentHosts: readonly HostId[];
   readonly warnings: readonly string[];
 }
@@ -131,7 +131,8 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
   }
   if (loss.allLost === undefined) return waiting(doing, { kind: "lossUnproven", evidence: loss.text });
-  // A copy that was given up may have been made, and return. It must not have the lineage of this one.
+  // An abandoned restore may have created its replica after all, and that host may return. The two must not share a
+  // lineage.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isCopyGivenUp(failure.reason) ? failure.count : 0;
   return ask({ ctx, facts, operation, doing }, hostId, replicaId, {

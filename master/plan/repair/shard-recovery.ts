@@ -3,8 +3,8 @@
  * until the survivor leads in the next lineage. After that, normal repair adds the missing members.
  *
  * Invariants: no request is sent while a quorum exists, another survivor has a more complete log, or a lost member is
- * known to run. A pause, a hold or a large outage does not stop a recovery, as it is meant for just these cases. Only
- * reports complete it, so a new master can continue it.
+ * known to run. A pause, a hold or a large outage does not stop a recovery, because those are the situations that it is
+ * meant for. Only reports complete it, so a new master can continue it.
  */
 import type { Operation, ReplicaPlace } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

@@ -1,12 +1,12 @@
 /**
- * Replicas that run and do not keep up with their shards (`ApplyTrouble`). Such a replica still votes and stores entries,
- * so it counts towards the quorum and for a recovery. It gets no leadership. After `downAfter` it has to leave, like a
- * replica on a drained host: its successor is added and promoted first. A damaged replica has to leave at once, and
- * makes room for its successor if no other host is free (`canRemoveFirst` in repair.ts).
+ * Handles replicas that run but do not keep up with their shards (`ApplyTrouble`). Such a replica still votes and
+ * stores entries, so it counts towards the quorum and for a recovery. It never gets the leadership. After `downAfter`
+ * it has to leave, like a replica on a drained host: its replacement is added and promoted first. A damaged replica has
+ * to leave immediately, and is removed first if no other host is free (`canRemoveFirst` in repair.ts).
  *
  * Invariants (M12):
  * - A replica is replaced only if another voter does better. A command that hangs on all replicas changes nothing.
- * - It is removed only after its successor has applied the entry at which its trouble began.
+ * - It is removed only after its replacement has applied the entry at which its trouble began.
  * - It is restarted only while the other members are a quorum without it.
  */
 import { troubleText } from "../../../shared/types/control.js";
@@ -30,7 +30,10 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
   );
 }
 
-/** When a member with a trouble has to leave; empty if there is none, or it is leaving already. */
+/**
+ * Tells the operator how long a member with a `trouble` may stay. Empty if there is none, or if it is already being
+ * replaced.
+ */
 export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
     ({ trouble, eviction }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && eviction === undefined,
@@ -38,7 +41,7 @@ export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): rea
   return isWaitedFor ? [{ kind: "troubleGrace", graceMs: ctx.view.config.timing.downMs }] : NO_WAITS;
 }
 
-/** Why the newcomer cannot take the place of the old member yet; undefined = it can. */
+/** Why the new member cannot take the place of the old one yet; undefined if it can. */
 export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
   if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))
     return undefined;
@@ -60,7 +63,7 @@ export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: Memb
   if (facts.margin < (live ? 1 : 0)) {
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
-  // The reports still show a member as live whose restart has only just been requested.
+  // A member whose restart has only just been requested is still live in the reports, so `margin` is too high.
   const { shardId } = facts.shard;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
   const other = facts.members.find(

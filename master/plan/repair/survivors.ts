@@ -1,14 +1,14 @@
 /**
- * After a loss of quorum: determines which members of a shard survive, which of them holds most, and what is lost. The
- * API shows this to an operator before anything is done, and shard-recovery.ts acts on it, so both must use the same
- * rules.
+ * After a loss of quorum, determines which members of a shard survive, which of them has the most complete log, and
+ * what is lost. The API shows this to an operator before anything is done, and shard-recovery.ts acts on it, so both
+ * must use the same rules.
  *
  * The survivor whose last entry has the highest (term, index) holds every committed entry that any survivor holds, as
  * in a Raft election. The applied index is not a criterion: a follower may have acknowledged a write without knowing
  * that it was committed.
  *
- * Invariant: no member counts as lost before its silent host was asked, nor while it is known to run, unless the
- * operator gives up its host by name. It may have writes that no survivor has, and acknowledge more.
+ * Invariant: a member does not count as lost before its silent host has been probed, or while it is known to run,
+ * unless the operator gives up its host by name. It may have writes that no survivor has, and may acknowledge more.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";
@@ -58,7 +58,10 @@ export interface ShardLoss {
   readonly knownLost: number;
 }
 
-/** Why no recovery can start. If `over`, it is not needed or not possible; otherwise the state is not known yet. */
+/**
+ * Why no recovery can start. If `over` is true, a recovery is unnecessary or impossible. Otherwise the state is not
+ * known yet.
+ */
 export interface NoLoss {
   readonly code: ErrorCode;
   readonly text: string;
@@ -204,7 +207,9 @@ function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Mem
   }
 }
 
-/** Adds to the standing of a lost member what its host has answered, and what the other members know. */
+/**
+ * Refines the status of a lost member with its host's answer to the API probe, and with what the other members know.
+ */
 function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberStatus): MemberStatus {
   const { member, lost } = status;
   const apiProbe = ctx.host(member.hostId)?.apiProbe;
@@ -220,7 +225,7 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
   return { member, state: "unsure", why: `the host of replica ${member.replicaId}, ${member.hostId}, is being asked` };
 }
 
-/** Hosts before version 0.4 pass no question on, but they report whom they reach. */
+/** Hosts before version 0.4 cannot relay a probe, but they report which hosts they are connected to. */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   for (const { hostId: peer, contacts } of ctx.current.all()) {
     const isReached = contacts?.some((contact) => contact.hostId === hostId && contact.connected);
@@ -241,8 +246,8 @@ function statusIfPresent(ctx: PlanContext, { shard }: ShardFacts, member: Member
 }
 
 /**
- * Without a leader no second source can confirm that a silent host is down. The operator who orders the recovery
- * confirms that the host is lost.
+ * Without a leader, no second source can confirm that a silent host is down. The operator who requests the recovery
+ * takes the place of that source.
  */
 function statusOfSilent(
   ctx: PlanContext,

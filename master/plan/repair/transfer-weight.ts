@@ -1,6 +1,6 @@
 /**
- * How much of the copy limits one operation uses. Repairing a small shard is mostly waiting for reports and commits, so
- * counting it like a large one would leave the hosts idle.
+ * How much of the limits for concurrent repairs and moves one operation uses. Repairing a small shard is mostly waiting
+ * for reports and commits, so counting it like a large one would leave the hosts idle.
  *
  * Invariant: a weight of 1 stands for about `LARGE_BYTES` of small shards (at most twice that, if their snapshots and
  * their logs are equally large), so the limits also bound the bytes in flight.
@@ -14,7 +14,9 @@ export const LARGE_BYTES = 4 * 1024 * 1024;
 /** This many of the smallest shards count as one operation. It is a power of two, so sums of weights are exact. */
 export const SMALL_SHARDS_PER_SLOT = 32;
 
-/** An operator who has set a copy limit means a number of operations. */
+/**
+ * An operator who has changed a limit expects it to count operations, so weights apply only with the default limits.
+ */
 function hasDefaultCopyLimits({ repairsMax, repairsPerHostMax }: MasterLimits): boolean {
   return repairsMax === DEFAULT_LIMITS.repairsMax && repairsPerHostMax === DEFAULT_LIMITS.repairsPerHostMax;
 }

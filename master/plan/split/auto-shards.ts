@@ -1,14 +1,13 @@
 /**
  * The policy of `--shards auto`: which shard of a keyspace should be split now, and why.
  *
- * Shards are never merged, so it must come to rest, and must not act on what passes:
- * - It looks at the number of hosts and at sizes, never at load. The load may come from one key, which no split
- *   divides.
- * - The bytes of a backlog and of stored answers make a pause longer, but are no reason for a split.
+ * Shards are never merged, so the policy must converge, and must not react to temporary conditions:
+ * - It uses the number of hosts and the sizes, never the load. The load may come from one key, which no split divides.
+ * - A backlog of tasks and stored answers make a split's pause longer, but are no reason for a split.
  * - A host counts only when it has been up for `calmMs`.
  * - A shard that is large because of a few objects is left alone. Otherwise it would be halved down to one slot.
  *
- * It keeps no memory, so a new leading master decides the same.
+ * The policy keeps no memory, so a new leading master makes the same decisions.
  */
 
 import { counted } from "../../../shared/text/count.js";
@@ -24,16 +23,22 @@ import type { PlanView } from "../types.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightOf, weightText } from "./pause.js";
 
-/** The weight at which a shard is split. Reports lag by up to a quarter, so that is before it has 64 MiB. */
+/**
+ * The weight (pause.ts) at which a shard is split. A reported size may be too low by a quarter, so the split happens
+ * before 64 MiB.
+ */
 export const AUTO_SPLIT_BYTES = 50_000_000;
-/** Operators are warned from this weight on. `auto` splits earlier, and a split needs consent at nearly twice as much. */
+/**
+ * Operators are warned from this weight on. `auto` splits earlier, and a split needs the operator's consent at nearly
+ * twice as much.
+ */
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
 
 export type AutoSplit =
-  /** `toward`: the number of shards to which the split is a step. Without it the shard is halved. */
+  /** `toward` is the number of shards that the keyspace is growing to. Without it the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
-  /** A split is due and is not made. */
+  /** A split is due, but something prevents it. */
   | GrowthWait;
 
 interface Part {
@@ -58,7 +63,9 @@ export function firstShardCount(view: PlanView, spec: ShardSpec): number {
   return Math.min(SHARDS_MAX, Math.max(1, hosts.length));
 }
 
-/** Undefined if the keyspace has the shards that it needs. Ask only while none of its shards is being split. */
+/**
+ * Undefined if the keyspace has the shards that it needs. Must only be called while none of its shards is being split.
+ */
 export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
   const parts = partsOf(ctx, keyspace);
@@ -133,8 +140,8 @@ function densityOf({ weight, slots }: Part): number {
 }
 
 /**
- * Keys spread evenly over the slots, so the median of the other shards tells how much of this one a split would
- * divide.
+ * Keys spread evenly over the slots, so the median size per slot of the other shards shows how much of this shard a
+ * split could divide. The rest belongs to a few large objects.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);

@@ -1,7 +1,7 @@
 /**
- * A host holds a parent and its children at once. This tells when it certainly lacks the disk or the heap for that,
- * so that even the order of an operator is refused. The masters' own splits also keep the rule for copies in
- * placement/capacity.ts.
+ * During a split, a host holds the parent and its children at the same time. This file detects when a host certainly
+ * lacks the disk space or heap for that, in which case even an admin request is refused. Automatic splits must also
+ * pass the stricter check in placement/capacity.ts.
  */
 
 import { bytesText } from "../../../shared/text/size-text.js";
@@ -15,19 +15,21 @@ import { DISK, HEAP } from "../placement/resources.js";
 
 /** On disk the children's snapshots are written first, and then their tables. */
 const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
-/** Many small values take twenty times their size of the heap, and long texts no more than their size. */
+/** Many small values use twenty times their encoded size on the heap, and long strings no more than their size. */
 const HEAP_FACTOR_MAX = 32;
-/** The objects of this shard may take more of the heap for their size than the host's other objects. */
+/** This shard's objects may use more heap per encoded byte than the host's other objects. */
 const UNEVEN_FACTOR = 2;
-/** A child on disk holds its work twice, until it has written it to its file. */
+/** An on-disk child holds its tasks, messages and stored answers twice, until it has written them to its file. */
 const MIRROR_FACTOR = 2;
 /**
- * The part of the free heap for answers that each split doubles. It is half of the host's budget for stored answers,
- * above which its shards refuse commands.
+ * The share of the free heap for stored answers, which each split duplicates. It is half of the host's budget for
+ * stored answers, above which its shards refuse commands.
  */
 const COPIED_SHARE = 1 / 8;
 
-/** Continues "the host has …". Undefined if there is room, or if the host does not report it. */
+/**
+ * The result completes the sentence "the host has …". Undefined if the host has enough capacity, or does not report it.
+ */
 export function whyNoCapacity(
   ctx: PlanContext,
   hostId: HostId,
@@ -41,10 +43,10 @@ export function whyNoCapacity(
   if (load.diskFull) return "a full disk";
   const reported =
     DISK.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
-  // Two splits must not count on the same room.
+  // Two splits must not count on the same free space.
   const freeBytes = reported - (splitOn(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK));
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, copiedBytes = 0 } = parent ?? {};
-  // The size of a file includes the work.
+  // For an on-disk shard, `sizeBytes` already includes `workBytes`.
   const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
   if (freeBytes < diskBytes) return lack("disk space", freeBytes, diskBytes);
   const { heapLiveBytes = 0, heapLimitBytes = 0, heapDataBytes = heapLiveBytes } = load;
@@ -64,7 +66,7 @@ export function whyNoCapacity(
   return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
 }
 
-/** The split whose children the host is making. */
+/** The split whose children the host is creating. */
 export function splitOn({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
   return openSplits(view.db).find(
     ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
@@ -76,7 +78,7 @@ function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {
   const held = { memoryBytes: 0, copiedBytes: 0 };
   for (const shardId of reports.shardsOn(hostId)) {
     const info = current.leaderOf(shardId)?.info;
-    // The load of a shard that has just retired is still that from before.
+    // A shard that has just retired still reports its earlier load.
     if (info?.split === undefined || info.split.phase === "retired") continue;
     if (storageOf(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;
     held.copiedBytes += info.load?.copiedBytes ?? 0;

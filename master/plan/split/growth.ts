@@ -48,7 +48,7 @@ export function growKeyspaces(ctx: PlanContext): GrowthPlan {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
     if (next === undefined) continue;
     if ("kind" in next) waits.push(next);
-    // The next pass knows which hosts this split occupies.
+    // Only one split begins per pass, so that the next pass knows which hosts it occupies.
     else if (actions.length === 0) actions.push(commit(next.command.shardId, next.command, next.command.reason));
   }
   return { actions, waits };
@@ -65,7 +65,7 @@ export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string 
   return "kind" in next ? waitText(next) : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
 }
 
-/** An operator's split of one shard, in half. Throws what keeps it from beginning. */
+/** Plans an operator's request to split one shard in half. Throws an OpError if the split cannot begin. */
 export function planRequestedSplit(view: PlanView, wish: SplitWish): RequestedSplit {
   return planSplitOrThrow(contextOf(view), wish);
 }

@@ -1,4 +1,7 @@
-/** Decides whether the split of a shard may begin now, and builds its command. Operators and the planner ask alike. */
+/**
+ * Decides whether the split of a shard may begin now, and builds its command. Admin requests and automatic splits use
+ * the same checks.
+ */
 import { SLOTS } from "../../../shared/codec/slots.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -20,14 +23,17 @@ import type { SplitObstacle } from "../waits.js";
 import { splitOn, whyNoCapacity } from "./capacity.js";
 import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightText } from "./pause.js";
 
-/** A split is aborted after this time and so many expected pauses. After an abort the next one gets twice as long. */
+/**
+ * A split is aborted after `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an abort, the next
+ * attempt gets twice as long.
+ */
 const PAUSE_SLACK_MS = 10_000;
 const PAUSES_MAX = 4;
 
 export interface SplitWish {
   readonly keyspace: KeyspaceRecord;
   readonly shardId: ShardId;
-  /** The number of shards to which the split is a step. Without it the shard is halved. */
+  /** The number of shards that the keyspace is growing to. Without it the shard is halved. */
   readonly toward?: number;
   readonly reason: string;
 }
@@ -43,7 +49,7 @@ export interface PlannedSplit {
   readonly expectedPauseMs: number;
   /** Description of what will happen. */
   readonly lines: readonly string[];
-  /** An admin request goes on in spite of these, and a split of the masters waits for them. */
+  /** An admin request proceeds despite these obstacles, whereas an automatic split waits until they are gone. */
   readonly cautions: readonly SplitObstacle[];
 }
 
@@ -54,7 +60,7 @@ export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
   readonly against: string;
 }
 
-/** Why no shard of this keyspace can ever be split as things are. */
+/** Why no shard of this keyspace can be split, however long one waits. */
 export function keyspaceObstacle(
   ctx: PlanContext,
   { name, isCopy, ranges }: KeyspaceRecord,

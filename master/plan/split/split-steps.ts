@@ -1,10 +1,11 @@
 /**
  * Continues the split of a shard (docs/internals/splitting.md). Each step follows from shard 0 and from what replicas
- * report, so a new leading master goes on where the old one stopped.
+ * report, so a new leading master continues where the old one stopped. The split is "published" when shard 0 gives the
+ * slots to the children.
  *
- * Invariants: a parent is told to thaw only after shard 0 has the abort. Children are told to thaw, and a parent to
- * retire, only after it has the publication. A frozen shard serves nothing, so a split continues during a warm-up, an
- * outage, a hold and a pause of the scheduler.
+ * Invariants: a parent is told to thaw only after shard 0 has recorded the abort. Children are told to thaw, and a
+ * parent to retire, only after shard 0 has recorded the publication. A frozen shard serves nothing, so a split
+ * continues during a warm-up, an outage, a hold and a pause of the scheduler.
  */
 import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -32,10 +33,12 @@ import { waitsText } from "../wait-text.js";
 import type { SplitPreparation, Wait } from "../waits.js";
 import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
-/** The parts of `pauseMaxMs` for the outbox to become empty, and for non-voting members that are late. */
+/**
+ * The fractions of `pauseMaxMs` that a split waits for the parent's outgoing messages, and for late non-voting members.
+ */
 const SEAL_SHARE = 1 / 3;
 const NON_VOTING_SHARE = 1 / 10;
-/** A split does not wait for a member that its leader has not heard for so long. */
+/** A split does not wait for a member that its leader has not heard from for this long. */
 const SILENT_MS = 3_000;
 
 interface Running {
@@ -81,7 +84,8 @@ export function continueSplit(
   ) {
     return outcome;
   }
-  // The orders are repeated without the operation, which would keep the parent from being repaired.
+  // End the operation, because it would keep the parent from being repaired. The remaining requests are repeated
+  // without it.
   const ended = finish(
     ctx,
     operation,
@@ -94,7 +98,8 @@ export function continueSplit(
 function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   const { ctx, shard, split, operation, doing } = running;
   const { shardId, splitId, pauseMaxMs } = split;
-  // Masters that were recovered may have lost the publication. The children may have taken commands since.
+  // Masters that were restored from a backup may have lost the publication, and the children may have applied commands
+  // since.
   const wasPublished =
     hasReported(ctx, shardId, splitId, "retired") ||
     split.children.some((child) => hasReported(ctx, child.shardId, splitId, "open"));
@@ -133,8 +138,8 @@ function freeze({ ctx, shard, split, doing }: Running): Outcome {
 }
 
 /**
- * The publication waits for every member that votes. One that is missing then would have to be replaced, and until then
- * the child could not bear a failure that its parent bears.
+ * The publication waits for every voting member. A member that is missing then would have to be replaced, and until
+ * then the child could not survive a failure that its parent survives.
  */
 function createChildren(running: Running): Outcome {
   const { ctx, split, operation, doing } = running;
@@ -171,8 +176,8 @@ function missingReplicas({ view: { reports } }: PlanContext, { children }: Split
 }
 
 /**
- * One request makes both replicas of a host with data. A replica id must never start on another data set than the one
- * that it was given to.
+ * One request creates both children on a host that has the parent's data. A replica id must never start on another data
+ * set than the one that it was assigned to.
  */
 function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
   const { ctx, shard, split, doing: text } = running;
@@ -211,7 +216,7 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome 
   return acting(commit(shardId, command, "both new shards have their members and a leader"), doing);
 }
 
-/** Each child is thawed in its own pass, by `reconcileSplit`. */
+/** Each child is thawed in its own check, by `reconcileSplit`. */
 function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
     return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
@@ -223,7 +228,10 @@ function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, d
     : waiting(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
 }
 
-/** The thaw is needed even if the shard was never seen frozen: it makes the shard refuse a freeze that is on its way. */
+/**
+ * The thaw is needed even if the shard was never seen frozen: it makes the shard refuse a freeze request that is still
+ * in flight.
+ */
 function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome {
   const { splitId } = split;
   const doing = `operation ${splitId} split was aborted: thawing the shard`;
@@ -240,8 +248,8 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
 }
 
 /**
- * For a shard that is not as shard 0 says: a child that was just published, a shard that has lost an order in a
- * recovery, or one whose split the masters have lost in theirs.
+ * Handles a shard whose split phase differs from what shard 0 says. It is a child that was just published, a shard that
+ * lost a split command in its own recovery, or a shard whose split the masters lost in their recovery.
  */
 function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
   const { db } = ctx.view;
@@ -277,7 +285,7 @@ type SplitAction<Action = Extract<HostAction, { readonly kind: "freeze" | "thaw"
   ? Omit<Action, "replicaId">
   : never;
 
-/** Goes to the host of the leader; undefined while there is none. */
+/** Builds a request to the leader's host; undefined while there is no leader. */
 function splitRequest(ctx: PlanContext, shard: ShardRecord, given: SplitAction): PlannedAction | undefined {
   const leader = ctx.current.leaderOf(shard.shardId);
   if (leader === undefined) return undefined;

@@ -1,8 +1,9 @@
 /**
- * Splits that shard 0 does not know, because it was restored from an older backup. The shards then have the truth: a
- * retired parent names its children, which the recovery of the masters has adopted as ordinary shards.
+ * Handles splits that shard 0 does not know, because it was restored from an older backup. The shards themselves are
+ * then authoritative: a retired parent names its children, which the recovery of the masters has adopted as ordinary
+ * shards.
  *
- * Invariant: the parent of such a split is thawed only if none of its children can have taken a command.
+ * Invariant: the parent of such a split is thawed only if none of its children can have applied a command.
  */
 import type { SplitReport } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -14,7 +15,7 @@ import type { PlanView } from "../types.js";
 import { wasSplitText } from "../wait-text.js";
 import type { UnknownSplit } from "../waits.js";
 
-/** For a shard that reports to be retired. */
+/** Records the split of a shard that reports that it is retired. */
 export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): Outcome {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
@@ -30,7 +31,10 @@ export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: S
   );
 }
 
-/** The children are made on the hosts of the parent, and a thaw is in a log before it is applied. */
+/**
+ * True if no child can have been thawed. The children were created on the parent's hosts, so all of those must report.
+ * A child with unapplied entries counts as thawed, because one of them may be the thaw.
+ */
 export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
   const { reports } = ctx.view;
   const hostIds = [...membersOfShard(parent)].map(([, hostId]) => hostId);
