@@ -33,8 +33,10 @@ function defaultOf({ def }, text) {
 }
 
 async function configuration() {
-  const { SCHEMAS, settingsOf } = await load("shared/config/schema.js");
-  const [masters, hosts] = ["master", "nodehost"].map((kind) => new Map(settingsOf(kind).map((s) => [s.key, s])));
+  const { NO_EFFECT, SCHEMAS, settingsOf } = await load("shared/config/schema.js");
+  // A setting that one kind of process only tolerates belongs into the table of the other kind.
+  const used = (kind) => settingsOf(kind).filter(({ key }) => NO_EFFECT[kind][key] === undefined);
+  const [masters, hosts] = ["master", "nodehost"].map((kind) => new Map(used(kind).map((s) => [s.key, s])));
   const rows = (settings, kind) =>
     settings.map(({ key, help, defaultText }) => [
       `\`${key}\``,
@@ -64,6 +66,9 @@ ${table(head, rows(shared, "nodehost"))}
 ## Only masters
 
 ${table(head, rows([...id(masters), ...only(masters, hosts)], "master"))}
+
+Each shard gets the masters' \`electionTicks\`, \`heartbeatTicks\`, \`snapshotEntries\` and \`compactionOverhead\` when it is
+created, and keeps them. Hosts accept these four settings, but do not use them.
 
 ## Only hosts
 
