@@ -112,7 +112,7 @@ export const ERROR_CODES = {
   DL_ERR_SESSION_RESULT_LOST: {
     outcome: "applied",
     retryable: false,
-    text: "applied, but its result was lost in a crash",
+    text: "applied, but the replica no longer has its result, for example after a restart",
     try: "read the state instead of repeating the command",
   } as CodeFacts,
   DL_ERR_NO_SNAPSHOT: rejected("there is nothing new to snapshot", "request a snapshot after the next write"),

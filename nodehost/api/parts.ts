@@ -28,6 +28,8 @@ export interface Parts {
   readonly reader: DataReader;
   readonly leaders: LeaderHub;
   readonly leaderRuns: LeaderRuns;
+  /** The warnings about state machines that were already given, because all replicas of an app have the same ones. */
+  readonly machineWarnings: Set<string>;
   readonly events: EventHub;
   readonly contacts: PeerContacts;
   readonly level: HostLevel;

@@ -5,8 +5,9 @@
 
 import { backoffMs } from "../../shared/backoff.js";
 import type { Logger } from "../../shared/env/env.js";
-import { errorText, isDiskFull, OpError } from "../../shared/errors.js";
+import { errorText, isDiskFull, isOpError, OpError } from "../../shared/errors.js";
 import { shown } from "../../shared/input/arguments.js";
+import { logFieldsOf } from "../../shared/text/thrown.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import {
   asGiven,
@@ -20,6 +21,7 @@ import type { LogDb } from "../logdb/port.js";
 import {
   type App,
   type ConcurrentStateMachineFactory,
+  checkMachine,
   createMachine,
   type Machine,
   type MachinePlace,
@@ -31,6 +33,7 @@ import { exporterOf } from "./exporter.js";
 import type { WhileLeader } from "./leader-runs.js";
 import { checkMembers, checkTarget } from "./options.js";
 import type { Parts } from "./parts.js";
+import { warn } from "./warn.js";
 
 /** Delay before a restart after a full disk. It doubles while the disk is still full at the same entry. */
 const NO_ROOM_RETRY_MS = 1_000;
@@ -89,9 +92,32 @@ export async function startReplica(parts: Parts, start: ReplicaStart): Promise<v
   const onStarted = start.whileLeader && leaderRunsOf(parts, start.whileLeader);
   await startInEngine(
     parts.engine,
-    { ...start, config },
+    { ...start, config, make: start.make && checkedMake(parts, start.make, config) },
     { logger: parts.env.logger, onStarted, stuckAt: 0, times: 0 },
   );
+}
+
+/** Logs the stack of a factory that throws, because the masters, which start most replicas, only get its message. */
+function checkedMake(
+  { env, machineWarnings }: Parts,
+  make: (place: MachinePlace) => Promise<Machine>,
+  { shardId, replicaId }: Pick<ReplicaConfig, "shardId" | "replicaId">,
+): (place: MachinePlace) => Promise<Machine> {
+  return async (place) => {
+    const made = await make(place).catch((error: unknown) => {
+      const thrown = isOpError(error) ? error.cause : error;
+      if (thrown !== undefined) {
+        env.logger.error({ shardId, replicaId, method: "create", ...logFieldsOf(thrown) }, "the state machine threw");
+      }
+      throw error;
+    });
+    const warning = checkMachine(made);
+    if (warning !== undefined && !machineWarnings.has(warning)) {
+      machineWarnings.add(warning);
+      warn(env.logger, { shardId, replicaId }, warning);
+    }
+    return made;
+  };
 }
 
 function leaderRunsOf(parts: Parts, whileLeader: WhileLeader): (replica: Replica) => void {

@@ -47,10 +47,14 @@ function checkedApp(app: App, file: string): App {
     try {
       machine = await make();
     } catch (error) {
-      throw isOpError(error) ? error : invalidApp(file, `app.create threw: ${errorText(error)}`);
+      throw isOpError(error) ? error : invalidApp(file, `app.create threw: ${errorText(error)}`, error);
     }
     const missing = missingMethods(app.kind, machine);
-    if (missing.length > 0) throw invalidApp(file, `a machine of app "${app.name}" has no ${missing.join(", ")}`);
+    if (missing.length > 0)
+      throw invalidApp(
+        file,
+        `a machine of app "${app.name}" has no ${missing.join(", ")}, which its kind "${app.kind}" needs`,
+      );
     return machine;
   };
   const { name } = app;
@@ -79,6 +83,6 @@ function kindOf(value: unknown): string {
   return typeof value === "string" ? JSON.stringify(value.slice(0, 80)) : value === null ? "null" : `a ${typeof value}`;
 }
 
-function invalidApp(file: string, what: string): OpError {
-  return new OpError("DL_ERR_APP_INVALID", `${file}: ${what}`);
+function invalidApp(file: string, what: string, cause?: unknown): OpError {
+  return new OpError("DL_ERR_APP_INVALID", `${file}: ${what}`, cause === undefined ? undefined : { cause });
 }

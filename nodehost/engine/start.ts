@@ -8,6 +8,7 @@
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
+import { logFieldsOf } from "../../shared/text/thrown.js";
 import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
@@ -140,7 +141,7 @@ async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prep
 async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: TurnPorts): Promise<Replica> {
   const { config } = spec;
   const key = { shardId: config.shardId, replicaId: config.replicaId };
-  const link = new ReplicaLink();
+  const link = new ReplicaLink(config, ports);
   const rsm = makeRsm(spec, found, ports, link);
   await rsm.start(found, spec.signal ?? new AbortController().signal);
   const from = Math.max(found.first, rsm.applied + 1);
@@ -286,6 +287,23 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
 class ReplicaLink implements RsmSink, ReaderOwner {
   /** Set once, when the replica is created. */
   replica: Replica | undefined;
+  readonly #config: FullReplicaConfig;
+  readonly #ports: ReplicaPorts;
+  #lastError: string | undefined;
+
+  constructor(config: FullReplicaConfig, ports: ReplicaPorts) {
+    this.#config = config;
+    this.#ports = ports;
+  }
+
+  /** Snapshots and hashes are requested again and again, so a repeated error is logged only once. */
+  onMachineError(method: string, error: unknown): void {
+    const { shardId, replicaId } = this.#config;
+    const fields = logFieldsOf(error);
+    if (this.#lastError === `${method} ${fields.text}`) return;
+    this.#lastError = `${method} ${fields.text}`;
+    this.#ports.env.logger.error({ shardId, replicaId, method, ...fields }, "the state machine threw");
+  }
 
   onResult(sequence: number, index: Index, result: Result): void {
     this.replica?.onResult(sequence, index, result);

@@ -119,7 +119,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
     const network = { raftAddress, transport, addressBook, contacts, level, clock, takeDeployment };
-    const replicas = { engine, reader, leaders, leaderRuns: new LeaderRuns(env) };
+    const replicas = { engine, reader, leaders, leaderRuns: new LeaderRuns(env), machineWarnings: new Set<string>() };
     return { ...network, ...replicas, env, metrics, files, identity, logDb, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.

@@ -13,6 +13,7 @@
  */
 import { defined } from "../../shared/assert.js";
 import type { OpError } from "../../shared/errors.js";
+import { isError } from "../../shared/kinds.js";
 import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { HASH_IN_STEPS, type HashedInSteps } from "../../shared/scheduling/sliced.js";
@@ -23,6 +24,7 @@ import { ApplyQueue } from "./apply-queue.js";
 import { isDamage } from "./damage.js";
 import { DiskProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
+import { callReporting } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
 import { saysNoRoom } from "./no-room.js";
 import { copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
@@ -274,8 +276,13 @@ export class Applier {
     try {
       return call();
     } catch (error) {
-      throw this.fail(index, failureText(error));
+      throw this.#updateThrew(index, error);
     }
+  }
+
+  #updateThrew(index: Index, error: unknown): MachineFailure {
+    if (isError(error)) this.#options.sink.onMachineError?.("update", error);
+    return this.fail(index, failureText(error));
   }
 
   #later<T>(index: Index, answer: PromiseLike<T>, finish: (value: T) => void): Promise<void> {
@@ -292,8 +299,8 @@ export class Applier {
         this.lacksRoom = isFull;
         if (isFull) this.#options.noRoom?.();
         const lost = isFull ? new MachineLost() : error;
-        if (lost instanceof EntryFailure) throw this.fail(lost.index, failureText(lost.reason));
-        if (!(lost instanceof MachineLost)) throw this.fail(index, failureText(lost));
+        if (lost instanceof EntryFailure) throw this.#updateThrew(lost.index, lost.reason);
+        if (!(lost instanceof MachineLost)) throw this.#updateThrew(index, lost);
         this.stop();
         throw lost;
       },
@@ -351,9 +358,10 @@ export class Applier {
 
   /** The hash of the machine's present state. */
   hash(priority: Priority): string | Promise<string> | undefined {
-    const { machine: owned, slicer } = this.#options;
+    const { machine: owned, slicer, sink } = this.#options;
     const machine: Pick<StateMachine, "getHash"> & Partial<HashedInSteps> = owned.machine;
-    return machine[HASH_IN_STEPS]?.(() => slicer?.nextStep(priority)) ?? machine.getHash?.();
+    const call = () => machine[HASH_IN_STEPS]?.(() => slicer?.nextStep(priority)) ?? machine.getHash?.();
+    return callReporting(sink, "getHash", call);
   }
 
   /** Hashes the state at a mark, unless an on-disk machine is already past it and so has the state of a later index. */

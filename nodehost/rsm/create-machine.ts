@@ -1,4 +1,5 @@
 /** Creates the state machine of one replica from a registered app. The result keeps kind and machine together. */
+import { OpError } from "../../shared/errors.js";
 import type { App, MachinePlace } from "./state-machine.js";
 import type { Machine } from "./types.js";
 
@@ -7,11 +8,33 @@ const METHODS = {
   onDisk: ["open", "update", "lookup", "sync", "prepareSnapshot", "saveSnapshot", "recoverFromSnapshot", "close"],
   concurrent: ["update", "lookup", "prepareSnapshot", "saveSnapshot", "recoverFromSnapshot", "close"],
 } as const;
+/** Each kind has all the methods of the following ones. */
+const KINDS_BY_METHODS = ["onDisk", "concurrent", "memory"] as const;
 
 /** Names of the methods that `kind` requires and `machine` lacks. */
 export function missingMethods(kind: Machine["kind"], machine: unknown): readonly string[] {
-  const fields = typeof machine === "object" && machine !== null ? machine : {};
-  return METHODS[kind].filter((method) => typeof Reflect.get(fields, method) !== "function");
+  return METHODS[kind].filter((method) => !hasMethod(machine, method));
+}
+
+/**
+ * Throws DL_ERR_APP_INVALID for a machine that cannot even start. Returns a warning if the machine does not fit its kind
+ * in another way: it runs until the missing method is needed, which some programs never reach.
+ */
+export function checkMachine({ kind, machine }: Machine): string | undefined {
+  const missing = missingMethods(kind, machine).filter(
+    (method) => !(kind === "memory" && method === "update" && hasMethod(machine, "updateBatch")),
+  );
+  const fitting = KINDS_BY_METHODS.find((other) => missingMethods(other, machine).length === 0);
+  const hint = fitting === undefined || fitting === kind ? "" : `; its methods are those of kind "${fitting}"`;
+  if (missing.length === 0) return hint === "" ? undefined : `a state machine is started as kind "${kind}"${hint}`;
+  const problem = `a state machine of kind "${kind}" needs ${missing.join(", ")}${hint}`;
+  if (missing.includes("open") || missing.length === METHODS[kind].length)
+    throw new OpError("DL_ERR_APP_INVALID", problem);
+  return problem;
+}
+
+function hasMethod(machine: unknown, method: string): boolean {
+  return typeof machine === "object" && machine !== null && typeof Reflect.get(machine, method) === "function";
 }
 
 /** `place` is used by on-disk machines only. */

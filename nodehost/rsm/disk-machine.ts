@@ -9,6 +9,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
 import { checkOpened, type DiskProgress } from "./disk-progress.js";
 import type { GuardedSource } from "./guarded-source.js";
+import { openedProblem } from "./results.js";
 import type { DiskSnapshot } from "./snapshot-format.js";
 import type { OnDiskStateMachine } from "./state-machine.js";
 import type { FoundState, SnapshotStore } from "./types.js";
@@ -25,11 +26,16 @@ export class DiskMachine {
     this.#store = store;
   }
 
-  /** Opens the machine. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, or the machine's own error. */
+  /**
+   * Opens the machine. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_APP_INVALID, or the
+   * machine's own error.
+   */
   async open(found: FoundState, signal: AbortSignal): Promise<void> {
     const { snapshot, last } = found;
     const facts = snapshot === undefined ? undefined : await this.#describe(snapshot);
     const index = await this.#machine.open(signal);
+    const problem = openedProblem(index);
+    if (problem !== undefined) throw new OpError("DL_ERR_APP_INVALID", problem);
     const beside = snapshot === undefined || facts === undefined ? undefined : { ...facts, index: snapshot.index };
     checkOpened(index, { last, snapshot: beside });
     this.#progress.opened(index);
@@ -39,7 +45,10 @@ export class DiskMachine {
   async sync(): Promise<void> {
     const wanted = this.#progress.machineIndex;
     while (!this.#progress.isDurable(wanted)) {
-      this.#syncing ??= this.#syncOnce();
+      // Cleared in a callback: a `sync` that throws synchronously would otherwise clear it before it is assigned.
+      this.#syncing ??= this.#syncOnce().finally(() => {
+        this.#syncing = undefined;
+      });
       await this.#syncing;
     }
   }
@@ -81,11 +90,7 @@ export class DiskMachine {
 
   async #syncOnce(): Promise<void> {
     const at: Index = this.#progress.machineIndex;
-    try {
-      await this.#machine.sync();
-      this.#progress.synced(at);
-    } finally {
-      this.#syncing = undefined;
-    }
+    await this.#machine.sync();
+    this.#progress.synced(at);
   }
 }

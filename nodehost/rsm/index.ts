@@ -1,7 +1,7 @@
 /** Public API of nodehost/rsm: the state machine manager, state machine types, snapshots and the conformance check. */
 
 export type { Compression } from "../../shared/types/replica-config.js";
-export { createMachine, missingMethods } from "./create-machine.js";
+export { checkMachine, createMachine, missingMethods } from "./create-machine.js";
 export { type Damage, isDamage } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, kindRefusal } from "./members.js";

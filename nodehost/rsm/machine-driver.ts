@@ -5,12 +5,20 @@
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { stackOf } from "../../shared/text/thrown.js";
+import { copyResult, resultProblem, resultsProblem } from "./results.js";
 import { externalFileName, FileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";
 import type { Machine } from "./types.js";
 
 export const NEVER: AbortSignal = new AbortController().signal;
+/**
+ * Only the start of a snapshot is fed in tiny chunks. That splits every kind of field, without making a machine that
+ * writes each chunk to a file take minutes. The size of later chunks is a prime, so that they split records anywhere.
+ */
+const SMALL_CHUNKS_BYTES = 512;
+const LATER_CHUNK_BYTES = 1_021;
 
 /** Disk space for the machines under test. */
 export interface KitDisk {
@@ -67,7 +75,8 @@ export class Driven {
   readonly found: string[] = [];
   /** Where `update` made a Date of the present. That is no fault if the Date only goes into a log. */
   readonly dateReads = new Set<string>();
-  hasThrown = false;
+  /** `update` has thrown or returned an invalid result, so a host would have stopped the replica. */
+  hasFailed = false;
   readonly #commands: readonly Uint8Array[];
   readonly #filler: number;
   /** Undefined unless `watchDates` was called. */
@@ -96,10 +105,14 @@ export class Driven {
       }));
       try {
         const results = await this.#update(entries);
-        if (results.length !== entries.length) this.#note(`${results.length} results for ${entries.length} entries`);
-        for (const result of results) texts.push(this.#text(result));
+        const problem = resultsProblem(results, entries.length);
+        if (problem !== undefined) {
+          this.hasFailed = true;
+          this.#note(problem);
+        }
+        texts.push(...(problem === undefined ? results.map(textOf) : entries.map(() => problem)));
       } catch (error) {
-        this.hasThrown = true;
+        this.hasFailed = true;
         this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}. Refuse a command with a result`);
         texts.push(...entries.map(() => `threw ${errorText(error)}`));
       }
@@ -112,8 +125,8 @@ export class Driven {
   async save(files: SavedFiles): Promise<Saved> {
     const chunks: Uint8Array[] = [];
     const sink = {
-      write: async (bytes: Uint8Array) => {
-        chunks.push(new Uint8Array(bytes));
+      write: async (bytes: BytesInput) => {
+        chunks.push(copyOfWritten(bytes));
         await Promise.resolve();
       },
     };
@@ -150,7 +163,11 @@ export class Driven {
     if (kind !== "memory") return this.#watched(() => machine.update(entries));
     if (machine.updateBatch !== undefined) return this.#watched(() => machine.updateBatch?.(entries) ?? []);
     const results: Result[] = [];
-    for (const entry of entries) results.push(await this.#watched(() => machine.update(entry)));
+    for (const entry of entries) {
+      const result = await this.#watched(() => machine.update(entry));
+      // A host copies each result before the next update, so a machine may reuse it.
+      results.push(resultProblem(result) === undefined ? copyResult(result) : result);
+    }
     return results;
   }
 
@@ -201,14 +218,6 @@ export class Driven {
     }
   }
 
-  #text(result: Result | undefined): string {
-    if (!Number.isSafeInteger(result?.value)) {
-      this.#note(`a result's value is ${String(result?.value)}, expected an integer`);
-    }
-    const data = result?.data;
-    return `value ${String(result?.value)}${data === undefined ? "" : ` with data ${[...data].join(",")}`}`;
-  }
-
   #note(problem: string): void {
     if (!this.found.includes(problem)) this.found.push(problem);
   }
@@ -235,7 +244,20 @@ function isPackage(frame: string): boolean {
 }
 
 async function* inChunks(bytes: Uint8Array, chunkBytes: number): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < bytes.length; at += chunkBytes) yield bytes.slice(at, at + chunkBytes);
+  for (let at = 0; at < bytes.length; ) {
+    const end = at + (at < SMALL_CHUNKS_BYTES ? chunkBytes : Math.max(chunkBytes, LATER_CHUNK_BYTES));
+    yield bytes.slice(at, end);
+    at = end;
+  }
+}
+
+/** Accepts what the sink of a host accepts. */
+export function copyOfWritten(bytes: BytesInput): Uint8Array {
+  return new Uint8Array(inputBytes(bytes, "what the machine writes"));
+}
+
+function textOf({ value, data }: Result): string {
+  return `value ${value}${data === undefined ? "" : ` with data ${data.join(",")}`}`;
 }
 
 export function concat(chunks: readonly Uint8Array[]): Uint8Array {

@@ -6,5 +6,22 @@ import { resultsProblem } from "./results.js";
 
 test("a result may hold bytes of another realm", () => {
   assert.equal(resultsProblem(runInNewContext("[{ value: 1, data: new Uint8Array(1) }]"), 1), undefined);
-  assert.match(resultsProblem([{ value: 1, data: [1] }], 1) ?? "", /must answer 1 results/);
+  assert.match(resultsProblem([{ value: 1, data: [1] }], 1) ?? "", /data is a value of type Array/);
+});
+
+test("the problem with a result shows the invalid value and its type", () => {
+  const cases: readonly (readonly [unknown, RegExp])[] = [
+    [{ value: 1 }, /returned an object with the properties \{ value \}, expected an array/],
+    [[], /returned 0 results for 1 entries/],
+    [new Array(1), /returned undefined as a result/],
+    [[7], /returned 7 as a result/],
+    [[Promise.resolve({ value: 1 })], /type Promise as a result/],
+    [[{ changes: 1 }], /properties \{ changes \} as a result/],
+    [[{ value: 1n }], /value is the bigint 1n, expected a safe integer of type number/],
+    [[{ value: "1" }], /value is the string "1"/],
+    [[{ value: 0.5 }], /value is 0\.5, expected a safe integer/],
+    [[{ value: 1, data: null }], /data is null/],
+    [[{ value: 1, data: "x".repeat(1_000) }], /data is the string "x{59}…", expected bytes/],
+  ];
+  for (const [results, problem] of cases) assert.match(resultsProblem(results, 1) ?? "", problem);
 });

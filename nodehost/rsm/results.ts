@@ -4,8 +4,11 @@
  */
 import { copyBytes } from "../../shared/codec/bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
+import { cut } from "../../shared/text/thrown.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Result } from "./state-machine.js";
+
+const SHOWN_CHARS_MAX = 60;
 
 /** The error of a machine at an entry that is not the first of its batch. */
 export class EntryFailure extends Error {
@@ -21,8 +24,48 @@ export class EntryFailure extends Error {
 
 /** Describes what is wrong with the results for a batch of `count` entries; undefined if they are valid. */
 export function resultsProblem(results: unknown, count: number): string | undefined {
-  if (Array.isArray(results) && results.length === count && results.every(isResult)) return undefined;
-  return `the machine must answer ${count} results { value: integer, data?: bytes }`;
+  if (!Array.isArray(results))
+    return `update returned ${describeValue(results)}, expected an array with one result per entry`;
+  if (results.length !== count) return `update returned ${results.length} results for ${count} entries`;
+  for (const result of results) {
+    const problem = resultProblem(result);
+    if (problem !== undefined) return problem;
+  }
+  return undefined;
+}
+
+/** Describes what is wrong with the result for one entry; undefined if it is valid. */
+export function resultProblem(result: unknown): string | undefined {
+  if (typeof result !== "object" || result === null || !("value" in result)) {
+    return `update returned ${describeValue(result)} as a result, expected { value: integer, data?: bytes }`;
+  }
+  if (!Number.isSafeInteger(result.value))
+    return `a result's value is ${describeValue(result.value)}, expected a safe integer of type number`;
+  if (!("data" in result) || result.data === undefined || isBytes(result.data)) return undefined;
+  return `a result's data is ${describeValue(result.data)}, expected bytes, such as a Buffer`;
+}
+
+/** Describes what is wrong with a value that `getHash` has returned; undefined if it is valid. */
+export function hashProblem(hash: unknown): string | undefined {
+  if (hash === undefined || typeof hash === "string") return undefined;
+  return `getHash returned ${describeValue(hash)}, expected a string`;
+}
+
+/** Describes an answer of `open` that is not even a number, which is a mistake in the code and no sign of lost data. */
+export function openedProblem(index: unknown): string | undefined {
+  if (typeof index === "number") return undefined;
+  return `open returned ${describeValue(index)}, expected a number: the index of the last applied entry, or 0`;
+}
+
+/** Names the type, because the bigint 0 and the string "0" would otherwise look like the number 0. */
+function describeValue(value: unknown): string {
+  if (typeof value === "bigint") return `the bigint ${cut(String(value), SHOWN_CHARS_MAX)}n`;
+  if (typeof value === "string") return `the string ${JSON.stringify(cut(value, SHOWN_CHARS_MAX))}`;
+  if (typeof value === "function") return "a function";
+  if (typeof value !== "object" || value === null) return String(value);
+  const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
+  if (type !== "Object") return `a value of type ${type}`;
+  return `an object with the properties { ${cut(Object.keys(value).join(", "), SHOWN_CHARS_MAX)} }`;
 }
 
 /**
@@ -42,11 +85,4 @@ export function copyIfBytes(value: unknown): unknown {
 /** Text of an error without its stack, which names files of this host and so differs between replicas. */
 export function failureText(error: unknown): string {
   return isError(error) ? `${error.name}: ${error.message}` : String(error);
-}
-
-function isResult(value: unknown): value is Result {
-  if (typeof value !== "object" || value === null || !("value" in value) || !Number.isSafeInteger(value.value)) {
-    return false;
-  }
-  return !("data" in value) || value.data === undefined || isBytes(value.data);
 }

@@ -71,7 +71,7 @@ test("a partial update may return results for the first entries and gets the oth
   assert.deepEqual([rsm.applied, rsm.lookup("all")], [6, "a b c d e"]);
   most = 0;
   rsm.enqueue(commands(7, 8));
-  await assert.rejects(drain(rsm), /must answer 2 results/);
+  await assert.rejects(drain(rsm), /returned \d results for 2 entries/);
 });
 
 test("a partial update learns when its time is up, even before the cost of an entry is known", () => {
@@ -94,7 +94,7 @@ test("an application that wraps update gets each entry once, and the partial upd
   assert.deepEqual([rsm.lookup("all"), sink.results.map(({ value }) => value)], ["a b", [7, 7]]);
   machine.update = (entries) => update(entries.slice(0, 1));
   rsm.enqueue(commands(3, 4));
-  await assert.rejects(drain(rsm), /must answer 2 results/);
+  await assert.rejects(drain(rsm), /returned \d results for 2 entries/);
 });
 
 test("a lost machine has not failed: nothing more is applied, and no replica is fenced", async () => {

@@ -22,8 +22,9 @@ import { Damage, isDamage } from "./damage.js";
 import { DiskMachine } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";
 import { type Job, Jobs } from "./jobs.js";
+import { callReporting } from "./machine-errors.js";
 import { saysNoRoom } from "./no-room.js";
-import { copyIfBytes } from "./results.js";
+import { copyIfBytes, hashProblem } from "./results.js";
 import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import { MachineStream, type Streamed, streamedOf } from "./snapshot-stream.js";
@@ -135,7 +136,7 @@ export class Rsm implements ReplicaStateMachine {
 
   async start(found: FoundState, signal: AbortSignal): Promise<void> {
     try {
-      await this.#disk?.open(found, signal);
+      await this.#call("open", () => this.#disk?.open(found, signal), signal);
     } catch (error) {
       if (await saysNoRoom(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       const what = `the machine cannot be opened: ${errorText(error)}`;
@@ -282,6 +283,7 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#isHashing) return undefined;
     const hash = this.#applier.hash("background");
     if (hash === undefined || typeof hash === "string") return hash;
+    if (typeof hash.then !== "function") throw new OpError("DL_ERR_APP_INVALID", hashProblem(hash));
     // An asynchronous hash is requested once; a later call gets it, unless another entry was applied meanwhile.
     const end = (late?: string): void => {
       this.#lateHash = { index: applied, hash: late };
@@ -316,7 +318,11 @@ export class Rsm implements ReplicaStateMachine {
     await this.#jobs.abortAll();
     await this.#settled();
     await this.#disk?.settled();
-    await this.#options.machine.machine.close();
+    await this.#call("close", () => this.#options.machine.machine.close());
+  }
+
+  #call<T>(method: string, call: () => T, signal?: AbortSignal): T {
+    return callReporting(this.#options.sink, method, call, signal);
   }
 
   /** Waits for the update in flight and ignores its outcome. */
@@ -340,7 +346,8 @@ export class Rsm implements ReplicaStateMachine {
       const sessions = this.#applier.sessions.encode();
       let stored: SnapshotMeta;
       if (owned.kind === "memory") {
-        const save: SaveCall = (sink, files) => owned.machine.saveSnapshot(sink, job.signal, files);
+        const save: SaveCall = (sink, files) =>
+          this.#call("saveSnapshot", () => owned.machine.saveSnapshot(sink, job.signal, files), job.signal);
         stored = await store.create(header, save, job.signal, sessions);
       } else if (owned.kind === "onDisk") {
         const disk = this.#diskFacts(true);
@@ -348,7 +355,7 @@ export class Rsm implements ReplicaStateMachine {
         await this.#syncDisk();
         stored = await store.create({ ...header, disk }, async () => {}, job.signal, sessions);
       } else {
-        const prepared = owned.machine.prepareSnapshot();
+        const prepared = this.#call("prepareSnapshot", () => owned.machine.prepareSnapshot());
         release();
         stored = await this.#savePrepared(header, { sessions, prepared }, job);
       }
@@ -374,7 +381,12 @@ export class Rsm implements ReplicaStateMachine {
     let saved = false;
     const save: SaveCall = (sink, files) => {
       saved = true;
-      return owned.machine.saveSnapshot(prepared, this.#sliced(sink, "background"), job.signal, files);
+      const sliced = this.#sliced(sink, "background");
+      return this.#call(
+        "saveSnapshot",
+        () => owned.machine.saveSnapshot(prepared, sliced, job.signal, files),
+        job.signal,
+      );
     };
     try {
       return await store.create(header, save, job.signal, sessions);
@@ -400,6 +412,7 @@ export class Rsm implements ReplicaStateMachine {
       // A full disk may have space again later. After any other error the machine's durable state is unknown.
       if (await saysNoRoom(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       if (error instanceof MachineLost || this.#applier.haltsFor(error)) throw error;
+      this.#options.sink.onMachineError?.("sync", error);
       throw this.#applier.fail(this.applied, `the machine cannot be synced: ${errorText(error)}`);
     }
   }
@@ -429,14 +442,14 @@ export class Rsm implements ReplicaStateMachine {
       const header = { ...this.#newHeader(), disk: this.#diskFacts(false) };
       const sessions = this.#applier.sessions.encode();
       const { crc32 } = this.#options;
-      const saveSnapshot: Streamed["saveSnapshot"] = async (...args) => {
+      const saveSnapshot: Streamed["saveSnapshot"] = async (state, sink, aborted) => {
         try {
-          await machine.saveSnapshot(...args);
+          await this.#call("saveSnapshot", () => machine.saveSnapshot(state, sink, aborted), aborted);
         } catch (error) {
           this.#rethrow(error);
         }
       };
-      const prepared = machine.prepareSnapshot();
+      const prepared = this.#call("prepareSnapshot", () => machine.prepareSnapshot());
       return new MachineStream({ crc32, header, sessions, machine: { ...machine, saveSnapshot }, prepared });
     } finally {
       release();
@@ -466,6 +479,7 @@ export class Rsm implements ReplicaStateMachine {
         break;
       } catch (error) {
         if (wait === undefined || !(await saysNoRoom(error))) {
+          if (!isOpError(error) && !signal.aborted) this.#options.sink.onMachineError?.("recoverFromSnapshot", error);
           // The state may be a mix of the old and the new one: this replica must not continue.
           const failure = this.#applier.fail(meta.index, `snapshot cannot be restored: ${errorText(error)}`);
           throw isOpError(error) ? error : failure;

@@ -52,6 +52,11 @@ export interface RsmSink {
   ): void;
   /** The machine's data was found damaged. Called once, and not only during `run`. */
   onDamaged?(): void;
+  /**
+   * A method of the machine has thrown. Only this call has the stack: the text of a MachineFailure must be equal on all
+   * replicas. Also called outside of `run`, and before the replica has started.
+   */
+  onMachineError?(method: string, error: unknown): void;
 }
 
 export interface RsmOptions {

@@ -112,8 +112,8 @@ test("finds a sync that makes nothing durable", async () => {
   class NoSync extends Notes {
     override async sync(): Promise<void> {}
   }
-  await found(NoSync, /restart: closed after sync: open answered 0, expected 12/);
-  await found(NoSync, /crash: crash after sync at \d+: open answered 0/);
+  await found(NoSync, /restart: closed after sync: open returned 0, expected 12/);
+  await found(NoSync, /crash: crash after sync at \d+: open returned 0/);
 });
 
 test("finds an index that is durable before the state it belongs to", async () => {
@@ -148,7 +148,7 @@ test("finds a snapshot without its index", async () => {
       this.index = before;
     }
   }
-  await found(NoIndex, /crash: crash after recovery and sync: open answered 3, expected 12/);
+  await found(NoIndex, /crash: crash after recovery and sync: open returned 3, expected 12/);
 });
 
 test("finds a recovery whose index is durable before its state", async () => {
@@ -185,5 +185,5 @@ test("finds recovery that keeps old state, views that change, and an invented in
   }
   await found(Mixes, /recovery: state hash/);
   await found(Late, /point-in-time/);
-  await found(Nowhere, /determinism: open answered 1, expected 0/);
+  await found(Nowhere, /determinism: open returned 1, expected 0/);
 });

@@ -1,5 +1,6 @@
 /** Tests the conformance check: it must pass correct machines and find each planted fault. */
 import assert from "node:assert/strict";
+import { text as readText } from "node:stream/consumers";
 import { test } from "node:test";
 import { BatchMachine, LogMachine, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import type { App, Result, SmEntry, SnapshotSink, SnapshotSource, StateMachine } from "../rsm/state-machine.js";
@@ -126,6 +127,52 @@ test("the check ends under fake timers, which stop hrtime", async (t) => {
   );
 });
 
+test("reports the values that a host refuses", async () => {
+  const altered = (methods: object) => memory(() => Object.assign(new LogMachine(), methods));
+  await found(
+    altered({ update: () => ({ value: 0, data: "text" }) }),
+    /^results: a result's data is the string "text"/,
+  );
+  await found(altered({ update: () => ({ value: 1n }) }), /^results: a result's value is the bigint 1n/);
+  await found(altered({ update: () => undefined }), /^results: update returned undefined as a result/);
+  await found(altered({ getHash: () => 7 }), /^results: getHash returned 7, expected a string/);
+  await found(
+    altered({ saveSnapshot: (sink: SnapshotSink) => sink.write({} as Uint8Array) }),
+    /^snapshot: .*expected bytes/,
+  );
+});
+
+test("accepts what a host accepts: a reused result, strings as commands, and a string as a snapshot", async () => {
+  const create = () => {
+    const result = { value: 0, data: Buffer.alloc(1) };
+    return {
+      update: ({ cmd }: SmEntry) =>
+        Object.assign(result, { value: result.value + cmd.length, data: result.data.fill(cmd) }),
+      lookup: () => result.value,
+      saveSnapshot: (sink: SnapshotSink) => sink.write(`${result.value}` as unknown as Uint8Array),
+      recoverFromSnapshot: async (source: SnapshotSource) =>
+        void Object.assign(result, { value: Number(await readText(source)) }),
+      getHash: () => `${result.value}`,
+      close: () => {},
+    };
+  };
+  assert.deepEqual(await checkStateMachine({ name: "reusing", kind: "memory", create }, ["a", "bb", "c", "dd"]), []);
+});
+
+test("feeds only the start of a large snapshot in tiny chunks", async () => {
+  const sizes: number[] = [];
+  const create = () =>
+    Object.assign(new LogMachine(), {
+      saveSnapshot: (sink: SnapshotSink) => sink.write(new Uint8Array(200_000)),
+      async recoverFromSnapshot(source: SnapshotSource) {
+        for await (const { length } of source) sizes.push(length);
+      },
+    });
+  await checkStateMachine(memory(create), COMMANDS);
+  assert.deepEqual(new Set(sizes.slice(0, 300)), new Set([1]));
+  assert.ok(sizes.length < 1_500, `${sizes.length} chunks`);
+});
+
 test("names a method that a machine lacks, and a kind that does not exist", async () => {
   const without = (name: string) => memory(() => Object.assign(new LogMachine(), { [name]: undefined }));
   await found(without("close"), /^determinism: a machine of kind "memory" needs close$/);
@@ -208,7 +255,7 @@ test("finds results that are missing or not integers, and throws", async () => {
   }
   await found(
     concurrent(() => new Short()),
-    /results: 0 results for 1 entries/,
+    /results: update returned 0 results for 1 entries/,
   );
   await found(
     memory(() => new NotANumber()),

@@ -10,9 +10,20 @@
  * recovers from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
+import { type BytesInput, inputList } from "../../shared/input/input-bytes.js";
 import { KINDS } from "../api/check-options.js";
-import { createMachine } from "../rsm/create-machine.js";
-import { concat, Driven, type KitDisk, NEVER, type Saved, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
+import { checkMachine, createMachine } from "../rsm/create-machine.js";
+import {
+  concat,
+  copyOfWritten,
+  Driven,
+  type KitDisk,
+  NEVER,
+  type Saved,
+  SavedFiles,
+  textWithLine,
+} from "../rsm/machine-driver.js";
+import { hashProblem, openedProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { DiskCheck } from "./machine-kit-disk.js";
 
@@ -67,13 +78,13 @@ const NOWHERE: KitDisk = {
  */
 export async function checkStateMachine(
   app: App,
-  commands: readonly Uint8Array[],
+  commands: readonly BytesInput[],
   disk?: KitDisk,
 ): Promise<MachineProblem[]> {
   if (app.kind === "onDisk" && disk === undefined) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", "an on-disk machine is checked on a disk: give one");
   }
-  const check = new Check(app, commands, disk ?? NOWHERE);
+  const check = new Check(app, inputList(commands, "commands"), disk ?? NOWHERE);
   await check.run();
   return check.problems;
 }
@@ -83,6 +94,7 @@ class Check {
   readonly #app: App;
   readonly #commands: readonly Uint8Array[];
   readonly #disk: KitDisk;
+  #hasWarned = false;
 
   constructor(app: App, commands: readonly Uint8Array[], disk: KitDisk) {
     this.#app = app;
@@ -95,12 +107,14 @@ class Check {
     const reference = await this.#replica("determinism", 1);
     if (reference === undefined) return;
     const emptyHash = await reference.hash();
+    const invalidHash = hashProblem(emptyHash);
+    if (invalidHash !== undefined) this.#report("results", invalidHash);
     const firstResults = await reference.apply(0, half, 1);
     const middle = await this.#moment(reference, half);
     const results = [...firstResults, ...(await reference.apply(half, this.#commands.length, 1))];
     for (const problem of reference.found) this.#report("results", problem);
     // A host stops the replica at this point. Further checks would only report consequences.
-    if (reference.hasThrown) return await reference.close();
+    if (reference.hasFailed) return await reference.close();
     const end = await this.#moment(reference, this.#commands.length);
     const run = { results, hash: end.hash };
     this.#warnIfBlind([emptyHash, middle.hash, end.hash]);
@@ -226,7 +240,7 @@ class Check {
     let next = half;
     const sink = {
       write: async (bytes: Uint8Array) => {
-        chunks.push(new Uint8Array(bytes));
+        chunks.push(copyOfWritten(bytes));
         const upTo = Math.min(this.#commands.length, next + 3);
         await writer.apply(next, upTo, 1);
         next = upTo;
@@ -260,8 +274,11 @@ class Check {
     const { name, kind } = this.#app;
     if (!KINDS.includes(kind)) throw new Error(`app "${name}" has kind ${kind}, expected one of ${KINDS.join(", ")}`);
     const made = await createMachine(this.#app, { shardId: 1, replicaId }, place);
+    const warning = checkMachine(made);
     // Any other missing method is reported by the check that calls it.
-    if (typeof made.machine?.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
+    if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
+    if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
+    this.#hasWarned = true;
     return new Driven(made, this.#commands, replicaId);
   }
 
@@ -290,7 +307,9 @@ class Check {
 async function openAt({ machine: { kind, machine } }: Driven, [from, to]: readonly [number, number]): Promise<number> {
   if (kind !== "onDisk") return 0;
   const index = await machine.open(NEVER);
+  const problem = openedProblem(index);
+  if (problem !== undefined) throw new Error(problem);
   if (Number.isSafeInteger(index) && index >= from && index <= to) return index;
   const expected = `${from === to ? from : `${from} to ${to}`}: the index of the last entry in the stored state`;
-  throw new Error(`open answered ${index}, expected ${expected}`);
+  throw new Error(`open returned ${index}, expected ${expected}`);
 }

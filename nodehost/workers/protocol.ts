@@ -8,6 +8,7 @@
 
 import { detailOf, type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
 import { isBytes, isError } from "../../shared/kinds.js";
+import { stackOf } from "../../shared/text/thrown.js";
 import type { Machine, MachinePlace, SnapshotFileInfo } from "../rsm/index.js";
 
 /** Parameters of a new thread. */
@@ -53,8 +54,8 @@ export interface Answer {
 
 /** A thrown value: an OpError, another error, or anything else as text. */
 export type Thrown =
-  | { readonly code: ErrorCode; readonly detail: string; readonly outcome: Outcome }
-  | { readonly name: string; readonly message: string; readonly system: string | undefined }
+  | { readonly code: ErrorCode; readonly detail: string; readonly outcome: Outcome; readonly stack: string }
+  | { readonly name: string; readonly message: string; readonly system: string | undefined; readonly stack: string }
   | { readonly text: string };
 
 /**
@@ -65,22 +66,25 @@ export class BadAnswer extends Error {}
 export function packThrown(error: unknown): Thrown {
   if (isOpError(error)) {
     const { code, outcome } = error;
-    return { code, outcome, detail: detailOf(error) };
+    return { code, outcome, detail: detailOf(error), stack: stackOf(error) };
   }
   if (error instanceof BadAnswer) return { text: error.message };
   if (!isError(error)) return { text: String(error) };
-  return { name: error.name, message: error.message, system: systemCode(error) };
+  return { name: error.name, message: error.message, system: systemCode(error), stack: stackOf(error) };
 }
 
-/** Restores everything that a host checks: code, name and message, and system codes such as EIO. */
+/** Restores everything that a host checks or logs: code, name, message, stack, and system codes such as EIO. */
 export function unpackThrown(thrown: Thrown): unknown {
   if ("text" in thrown) return thrown.text;
   if ("outcome" in thrown) {
-    const { code, detail, outcome } = thrown;
-    return new OpError(code, detail === "" ? undefined : detail, { outcome });
+    const { code, detail, outcome, stack } = thrown;
+    const error = new OpError(code, detail === "" ? undefined : detail, { outcome });
+    error.stack = stack;
+    return error;
   }
   const error = new Error(thrown.message);
   error.name = thrown.name;
+  error.stack = thrown.stack;
   return thrown.system === undefined ? error : Object.assign(error, { code: thrown.system });
 }
 

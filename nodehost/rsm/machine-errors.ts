@@ -1,0 +1,21 @@
+/** Passes the exceptions of a machine's methods to the host's log. Elsewhere they are reduced to a text without a stack. */
+import { isDiskFull, isOpError } from "../../shared/errors.js";
+import type { RsmSink } from "./types.js";
+
+/**
+ * Calls a method of the machine, and reports its exception or rejection, which the caller gets too. OpErrors, a full
+ * disk and errors after an abort are not reported: they are no mistakes of the machine, and the host handles them.
+ */
+export function callReporting<T>(sink: RsmSink, method: string, call: () => T, signal?: AbortSignal): T {
+  const report = (error: unknown): void => {
+    if (!isOpError(error) && !isDiskFull(error) && signal?.aborted !== true) sink.onMachineError?.(method, error);
+  };
+  try {
+    const answer = call();
+    if (answer instanceof Promise) answer.catch(report);
+    return answer;
+  } catch (error) {
+    report(error);
+    throw error;
+  }
+}
