@@ -61,7 +61,7 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   const isSpare = identity === undefined && spares.includes(raftAddress);
   const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
   if (identity === undefined) identify({ raftAddress, dataDir: values.data, initial: members }, [], known);
-  const life = new ProcessLife(output.json);
+  const life = new ProcessLife(output.json, logger);
   const context = {
     output,
     values,
