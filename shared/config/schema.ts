@@ -36,7 +36,7 @@ export const DEFAULT_APPS: readonly string[] = ["kv", "kv-disk"];
 /** Distance of each port from `ports`. */
 export const PORT_OFFSETS = { raft: 0, api: 1, http: 2 } as const;
 
-/** Above the number of cores of any machine. */
+/** More than any machine has cores. */
 const INSTANCES_MAX = 256;
 
 const file = (what: string) => text(`expected the path of ${what}`).optional();

@@ -1,6 +1,7 @@
 /**
- * What `drumline cluster grow` finds out on the first machine, before the step that has no way back. What `serve` would
- * refuse on any day is refused. Names and ports may still change before the start, so their problems are doubts.
+ * The checks that `drumline cluster grow` makes on the first machine, before its irreversible step. Settings that
+ * `serve` would always reject are errors. Names and ports may still change before the start, so problems with them are
+ * only warnings ("doubts").
  */
 
 import { checkSchedules } from "../../../master/loop/index.js";
@@ -18,7 +19,7 @@ import { machineOf, NATS_OFFSETS } from "./machines.js";
 import { checkNatsServer } from "./nats-server.js";
 import { checkPort } from "./ports.js";
 
-/** Raft, commands or clients, and HTTP. */
+/** The offsets of a process's Raft, gRPC and HTTP ports. */
 const PROCESS_OFFSETS = [0, 1, 2];
 
 /**

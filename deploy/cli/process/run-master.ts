@@ -181,7 +181,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   return master;
 }
 
-/** Empty if the master can hear. */
+/** Empty if the master can receive messages from NATS. */
 function whyDeaf({ connected, lostSubscription }: BusStatus): string {
   if (lostSubscription !== undefined)
     return `not receiving messages: NATS refuses the subscription to ${lostSubscription}`;
