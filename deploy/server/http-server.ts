@@ -28,7 +28,7 @@ export interface HttpOptions {
 export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
 
 /** The state of whatever runs the server, and its list of things to close. */
-export interface Life {
+export interface Lifecycle {
   readonly ready: boolean;
   /** Aborted when it stops. */
   readonly signal: AbortSignal;
@@ -52,18 +52,18 @@ export interface ProcessHttp {
  * Starts the HTTP server of a process, which runs until everything else is closed. Resolves to the bound address, or ""
  * if there is no server.
  */
-export async function startHttp(life: Life, options: ProcessHttp): Promise<string> {
+export async function startHttp(lifecycle: Lifecycle, options: ProcessHttp): Promise<string> {
   const { address, registry, onScrape, names = [] } = options;
   if (address === undefined) return "";
   const notReady = (): string =>
-    life.ready
+    lifecycle.ready
       ? (options.notReady?.() ?? "")
-      : life.signal.aborted
+      : lifecycle.signal.aborted
         ? "stopping"
         : options.whyStarting?.() || "starting";
   const pages = options.pages === undefined ? {} : { pages: options.pages };
   const server = await startHttpServer({ address, registry, onScrape, notReady, names, ...pages });
-  life.defer(() => server.close());
+  lifecycle.defer(() => server.close());
   return server.address;
 }
 

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { childEnvironment, DrumlineProcess } from "../../deploy/cli/local/child-process.js";
 import { statusAt } from "../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { HostClient, MasterClient } from "../../shared/client/index.js";
 import { tempDir } from "../kit/temp.js";
 import { writeBankModule } from "./bank-app.js";
@@ -48,12 +48,12 @@ export class MixedDeployment {
   readonly control: MasterClient;
   readonly #dir: string;
   readonly #ports: ReadonlyMap<Name, number>;
-  readonly #limit: Limit;
+  readonly #limit: Deadline;
   readonly #running = new Map<Name | "broker", DrumlineProcess>();
   #starts = 0;
   #setup: HostSetup = {};
 
-  private constructor(dir: string, ports: ReadonlyMap<Name, number>, limit: Limit) {
+  private constructor(dir: string, ports: ReadonlyMap<Name, number>, limit: Deadline) {
     this.#dir = dir;
     this.#ports = ports;
     this.#limit = limit;
@@ -65,7 +65,12 @@ export class MixedDeployment {
   }
 
   /** `program`: the `main` of the build with which all processes start. */
-  static async start(t: TestContext, program: string, limit: Limit, setup: HostSetup = {}): Promise<MixedDeployment> {
+  static async start(
+    t: TestContext,
+    program: string,
+    limit: Deadline,
+    setup: HostSetup = {},
+  ): Promise<MixedDeployment> {
     const names = [...MASTERS, ...HOSTS];
     const bases = await freePortTriples(names.length);
     const ports = new Map(names.map((name, i) => [name, bases[i] ?? 0]));

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import type { ObjectClient, ObjectHandle } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import type { Office } from "./office-app.js";
@@ -18,12 +18,12 @@ export class DeskWorker {
   readonly #drumline: ObjectClient;
   readonly #key: string;
   readonly #desk: ObjectHandle<Desk>;
-  readonly #limit: Limit;
+  readonly #limit: Deadline;
   readonly #running: Promise<void>;
   #rounds = 0;
   #isStopped = false;
 
-  constructor(drumline: ObjectClient, key: string, limit: Limit) {
+  constructor(drumline: ObjectClient, key: string, limit: Deadline) {
     this.#drumline = drumline;
     this.#key = key;
     this.#desk = drumline.object<Desk>("desk", key);

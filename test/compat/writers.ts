@@ -3,7 +3,7 @@
  * linearizability checker, which detects an append that is lost, applied twice or read too late.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import {
   decodeKvAnswer,
   decodeKvNumber,
@@ -58,7 +58,7 @@ export class Writers {
   }
 
   /** Resolves when every writer has received another answer. */
-  async awaitAnswers(limit: Limit): Promise<void> {
+  async awaitAnswers(limit: Deadline): Promise<void> {
     const before = this.#writers.map(({ answered }) => answered);
     const isAnswered = () => this.#writers.every(({ answered }, i) => answered > (before[i] ?? 0));
     await Promise.race([limit.until("every client writes", isAnswered), Promise.all(this.#running)]);

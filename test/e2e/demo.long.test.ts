@@ -8,7 +8,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import type { MasterPage } from "../../master/dashboard/index.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 
@@ -53,7 +53,7 @@ class Demo {
   }
 
   /** Waits until none of the started children is running. */
-  async awaitNoneLeft(limit: Limit): Promise<void> {
+  async awaitNoneLeft(limit: Deadline): Promise<void> {
     const pids = this.childPids();
     assert.ok(pids.length > 0, "no child was ever started");
     await limit.until(`all of ${pids.join(", ")} are gone`, () => !pids.some(isAlive));

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { CREATE_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { decodeKvNumber } from "../../nodehost/apps/index.js";
 import { ShardClient, type ShardKeyspace, ShardRegistry } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
@@ -30,9 +30,9 @@ class Appenders {
   readonly calls = new Map<string, Call[]>();
   answered = 0;
   readonly #keyspace: ShardKeyspace;
-  readonly #limit: Limit;
+  readonly #limit: Deadline;
 
-  constructor(keyspace: ShardKeyspace, limit: Limit) {
+  constructor(keyspace: ShardKeyspace, limit: Deadline) {
     this.#keyspace = keyspace;
     this.#limit = limit;
     for (const shardId of keyspace.shardIds) {

@@ -6,11 +6,11 @@ import type { TestContext } from "node:test";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
 import { CREATE_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { awaitStrength, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
 
 export interface ClusterPlan {
-  readonly limit: Limit;
+  readonly limit: Deadline;
   readonly hosts: number;
   readonly shards: number;
   /** Default: kv. */
@@ -34,7 +34,7 @@ export class LoadedCluster implements Checked {
   readonly cluster: LocalCluster;
   readonly load = new Load();
   readonly views = new HostViews();
-  readonly limit: Limit;
+  readonly limit: Deadline;
   readonly voters = VOTERS;
   shardIds: readonly number[] = [];
   readonly #plan: ClusterPlan;

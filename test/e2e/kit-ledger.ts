@@ -1,6 +1,6 @@
 /** What the tests of releases know about the ledger (kit-ledger-app.ts) from outside: its orders and its provider. */
 import assert from "node:assert/strict";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import type { ObjectClient } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import { type Charge, type Ledger, partnerOf, regionOf } from "./kit-ledger-app.js";
@@ -44,7 +44,7 @@ export class Orders {
   }
 
   /** Checks that each order is booked once and in the right unit, at the partners of these accounts. */
-  async checkBooks(client: ObjectClient, keys: readonly string[], limit: Limit): Promise<void> {
+  async checkBooks(client: ObjectClient, keys: readonly string[], limit: Deadline): Promise<void> {
     for (const key of keys) {
       const own = [...this.#accepted].filter(([, order]) => order.key === key);
       const books = await limit.until(`the orders of ${key} are booked`, async () => {
@@ -61,7 +61,7 @@ export class Orders {
   }
 
   /** Waits until nothing is left to do, and checks the books and that the provider saw one id for each order. */
-  async checkAll(client: ObjectClient, keys: readonly string[], limit: Limit): Promise<void> {
+  async checkAll(client: ObjectClient, keys: readonly string[], limit: Deadline): Promise<void> {
     await this.checkBooks(client, keys, limit);
     await limit.until("no work is left", async () => {
       return (await client.status()).every(

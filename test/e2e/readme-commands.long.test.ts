@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
 import { DRUMLINE, limitOf, ROOT, tempDir } from "../kit/end-to-end.js";
 import { OpenCommand, Terminals, TYPED } from "../kit/terminal.js";
@@ -176,7 +176,7 @@ async function walkThrough(t: TestContext, natsPort: number, adapt: (line: strin
 /** Lets `kill` end the host with this port, and waits until its replicas are replaced. Resolves to its id. */
 async function checkRepair(
   terminals: Terminals,
-  limit: Limit,
+  limit: Deadline,
   port: string,
   kill: () => Promise<unknown>,
 ): Promise<string> {
@@ -215,7 +215,7 @@ async function asked<T>(terminals: Terminals, words: string): Promise<T> {
   return JSON.parse(await typeIn(terminals, `${words} --json`)) as T;
 }
 
-async function awaitHosts(terminals: Terminals, limit: Limit, count: number): Promise<void> {
+async function awaitHosts(terminals: Terminals, limit: Deadline, count: number): Promise<void> {
   await limit.until(
     `status shows ${count} hosts up`,
     async () => {

@@ -12,7 +12,7 @@ import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { connect, type ObjectClient } from "../../nodehost/objects.js";
 import { isOpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
@@ -62,7 +62,7 @@ function moduleOf(version: LedgerVersion, provider: string): string {
     });`;
 }
 
-async function startHosts(t: TestContext, limit: Limit, provider: string) {
+async function startHosts(t: TestContext, limit: Deadline, provider: string) {
   let cluster: LocalCluster | undefined;
   t.after(() => {
     cluster?.kill();
@@ -124,7 +124,7 @@ class Loop {
     this.#running.catch(() => {}); // `stop` and `awaitRounds` reject with it
   }
 
-  awaitRounds(limit: Limit, count: number): Promise<unknown> {
+  awaitRounds(limit: Deadline, count: number): Promise<unknown> {
     const wanted = this.#rounds + count;
     return Promise.race([this.#running, limit.until("more rounds", () => this.#rounds >= wanted)]);
   }

@@ -8,7 +8,7 @@ import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { listen } from "../../examples/deployment.js";
 import { Order, Stock } from "../../examples/shop/objects.js";
 import { PaymentsStandIn } from "../../examples/shop/payments-stand-in.js";
@@ -95,7 +95,7 @@ class Customers {
   }
 
   /** Resolves to the number of orders by their end. */
-  async check(payments: PaymentsStandIn, limit: Limit): Promise<Record<string, number>> {
+  async check(payments: PaymentsStandIn, limit: Deadline): Promise<Record<string, number>> {
     const { drumline } = this;
     await limit.until("no order is open", async () => (await all(drumline.find(Order, "open"))).length === 0, POLL);
     await awaitIdle(drumline, limit);
@@ -119,13 +119,13 @@ class Customers {
 }
 
 /** Shards answer at different moments, so a message can be missed once. */
-async function awaitIdle(drumline: ObjectClient, limit: Limit): Promise<void> {
+async function awaitIdle(drumline: ObjectClient, limit: Deadline): Promise<void> {
   const isIdle = async () =>
     (await drumline.status()).every(({ messages, effects, timers }) => !(messages || effects || timers));
   await limit.until("all work has ended", async () => (await isIdle()) && (await isIdle()) && (await isIdle()), POLL);
 }
 
-async function checkRogues(t: TestContext, drumline: ObjectClient, limit: Limit): Promise<void> {
+async function checkRogues(t: TestContext, drumline: ObjectClient, limit: Deadline): Promise<void> {
   const rogue = (key: string) => drumline.object(Rogue, key);
   const expect = async (key: string, name: RogueEffect, wanted: { done: number; failed: number }): Promise<void> => {
     const count = wanted.done + wanted.failed;

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/local/wait.js";
+import type { Deadline } from "../../deploy/cli/local/wait.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";
@@ -50,7 +50,7 @@ class Payer {
     assert.equal(await wallet.balance(), balance);
   }
 
-  awaitPayments(limit: Limit): Promise<unknown> {
+  awaitPayments(limit: Deadline): Promise<unknown> {
     const wanted = this.payments + TILLS.length;
     return Promise.race([this.running, limit.until("more payments", () => this.payments >= wanted)]);
   }

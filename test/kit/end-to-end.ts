@@ -9,7 +9,7 @@ import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { Load } from "../../deploy/cli/demo/demo-load.js";
 import { checkWrites, type HostViews, replicasEqual, votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
-import { Limit } from "../../deploy/cli/local/wait.js";
+import { Deadline } from "../../deploy/cli/local/wait.js";
 
 export { tempDir } from "./temp.js";
 
@@ -24,16 +24,16 @@ export const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.met
 const LIMIT_MS = 15 * 60_000;
 
 /** A limit that only ends a broken run, with a message; the result of a test never depends on the time it took. */
-export function limitOf(t: TestContext): Limit {
+export function limitOf(t: TestContext): Deadline {
   const stop = new AbortController();
   t.after(() => stop.abort());
-  return new Limit(LIMIT_MS, stop.signal);
+  return new Deadline(LIMIT_MS, stop.signal);
 }
 
 export interface Checked {
   readonly load: Load;
   readonly views: HostViews;
-  readonly limit: Limit;
+  readonly limit: Deadline;
   readonly voters: number;
   /** gRPC addresses of the running hosts. */
   addresses(): readonly string[];
@@ -77,7 +77,7 @@ export async function checkAll(checked: Checked): Promise<void> {
 }
 
 /** Waits until every shard has acknowledged `count` more writes. */
-export async function awaitWrites(load: Load, limit: Limit, count: number): Promise<void> {
+export async function awaitWrites(load: Load, limit: Deadline, count: number): Promise<void> {
   const before = load.ledgers.map((ledger) => ledger.acked);
   const risen = (): boolean => load.ledgers.every((ledger, i) => ledger.acked >= (before[i] ?? 0) + count);
   await limit.until(`${count} more writes of every shard`, risen);

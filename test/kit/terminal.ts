@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
-import { ClusterFailure, type Limit } from "../../deploy/cli/local/wait.js";
+import { ClusterFailure, type Deadline } from "../../deploy/cli/local/wait.js";
 import { DRUMLINE } from "./end-to-end.js";
 import { HANG_MS } from "./wait.js";
 
@@ -42,7 +42,7 @@ export class OpenCommand {
   }
 
   /** Waits until the command prints that it is ready. */
-  async ready(limit: Limit): Promise<void> {
+  async ready(limit: Deadline): Promise<void> {
     await limit.until("it says that it is ready", () => {
       if (/\bready\b/.test(this.output)) return true;
       if (!this.running) throw new ClusterFailure(`it ended before it was ready: ${this.output}`);

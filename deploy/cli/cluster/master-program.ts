@@ -17,7 +17,7 @@ import { EXIT } from "../common/failure.js";
 import { Output } from "../common/output.js";
 import { askMasters } from "../process/find-shard-zero.js";
 import { loggerOf } from "../process/logger.js";
-import { ProcessLife } from "../process/process-life.js";
+import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { masterMembers, openMaster } from "../process/run-master.js";
 import { startUp } from "../process/start-up.js";
 import { readGrowth, removeGrowth } from "./growth-file.js";
@@ -38,7 +38,7 @@ startUp("server");
 const parent = await awaitParent();
 const { json, data, raftAddress, values } = parent.data as MasterInput;
 const output = new Output(json);
-const life = new ProcessLife(json);
+const lifecycle = new ProcessLifecycle(json);
 const logger = loggerOf(output, values.logLevel);
 
 /** Resolves when this master may start; to undefined if it needs nothing from the others. */
@@ -110,18 +110,18 @@ async function open(): Promise<void> {
       return answer;
     };
     const whyStarting = (): string => (waiting === "" ? "" : `waits to be added: ${waiting}`);
-    const context = { output, values, life, members, raftAddress, known, assumeNew: false };
+    const context = { output, values, lifecycle, members, raftAddress, known, assumeNew: false };
     const master = await openMaster({ ...context, joining: { initial, whyStarting }, move: await readGrowth(data) });
     // `untilMember` may have dropped the order meanwhile.
     const growth = await readGrowth(data);
     if (growth !== undefined) await confirmMove(master.store, master.options.env, growth);
     parent.sendReady();
   } catch (error) {
-    // The failure must be sent before `life` closes the channel.
+    // The failure must be sent before `lifecycle` closes the channel.
     await parent.sendFailure(error);
     throw error;
   }
 }
 
 // Exits without a message, because the parent process prints why the master did not start.
-await life.run(values.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));
+await lifecycle.run(values.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));

@@ -19,7 +19,7 @@ import { securityOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "../process/logger.js";
 import { withReachablePorts } from "../process/own-name.js";
-import { ProcessLife } from "../process/process-life.js";
+import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { EXIT_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
 import { countInstances } from "../process/run-nodehost.js";
 import { applyChangeLog } from "./change-log.js";
@@ -46,7 +46,7 @@ export interface ClusterServing {
 
 interface Machine extends ClusterServing {
   readonly settings: MachineSettings;
-  readonly life: ProcessLife;
+  readonly lifecycle: ProcessLifecycle;
   readonly logger: Logger;
   /** Time for one child to stop. */
   readonly stopMs: number;
@@ -67,11 +67,11 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
   for (const text of given.warnings) logger.warn({}, text);
   const config = { ...given, values: await withReachablePorts(given.values, logger) };
   const settings = machineSettingsOf(config);
-  const life = new ProcessLife(output.json, logger);
-  const machine = { ...serving, config, settings, life, logger, stopMs: shutdownTimeout + EXIT_MS };
-  return await life.run(2 * machine.stopMs, async () => {
+  const lifecycle = new ProcessLifecycle(output.json, logger);
+  const machine = { ...serving, config, settings, lifecycle, logger, stopMs: shutdownTimeout + EXIT_MS };
+  return await lifecycle.run(2 * machine.stopMs, async () => {
     const lock = await lockServeDirectory(data);
-    life.defer(() => lock.release());
+    lifecycle.defer(() => lock.release());
     await claimDirectory(data, settings);
     await untilVacated(data, machine.stopMs);
     const count = await countInstances(settings.host);
@@ -79,17 +79,17 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
     await startNats(machine);
     const master = startMaster(machine);
     await Promise.all([startHosts(machine, count), master.then(() => grow(machine))]);
-    life.becomeReady();
+    lifecycle.becomeReady();
     if (serving.changeLog === undefined) return;
     const masters = settings.masters.map((address) => portAbove(address, 1));
     const access = { tls: securityOf(settings.host)?.mutualTls };
-    applyChangeLog(serving.changeLog, { masters, access, logger, signal: life.signal }).catch(life.fatal);
+    applyChangeLog(serving.changeLog, { masters, access, logger, signal: lifecycle.signal }).catch(lifecycle.fatal);
   });
 }
 
 /** Resolves when all are ready for the first time, and rejects if none of them starts. */
-function supervise({ output, life, logger, stopMs }: Machine, { name, ...children }: Children): Promise<void> {
-  if (life.signal.aborted) return Promise.resolve();
+function supervise({ output, lifecycle, logger, stopMs }: Machine, { name, ...children }: Children): Promise<void> {
+  if (lifecycle.signal.aborted) return Promise.resolve();
   const env = createRealEnv({ logger: logger.child({ process: name }) });
   const onReady = (line: unknown): void => {
     if (typeof line === "string") output.line(line);
@@ -97,9 +97,9 @@ function supervise({ output, life, logger, stopMs }: Machine, { name, ...childre
   const supervisor = new Supervisor({ ...children, env, onReady });
   let stopping: Promise<boolean> | undefined;
   const stop = (): Promise<boolean> => (stopping ??= supervisor.stop(stopMs));
-  life.defer(stop);
+  lifecycle.defer(stop);
   // Ctrl-C also reaches master and hosts, which must not be started again meanwhile. NATS stays until they have ended.
-  if (name !== "nats-server") life.signal.addEventListener("abort", stop);
+  if (name !== "nats-server") lifecycle.signal.addEventListener("abort", stop);
   // Also for the immediate exit after a second signal.
   process.once("exit", () => supervisor.kill());
   return supervisor.ready;
@@ -147,7 +147,7 @@ function startHosts(machine: Machine, count: number): Promise<void> {
   return supervise(machine, { name: "host", count, data: input, startChild: start });
 }
 
-async function grow({ output, shards, storage, config, settings, logger, life }: Machine): Promise<void> {
+async function grow({ output, shards, storage, config, settings, logger, lifecycle }: Machine): Promise<void> {
   const { data } = config.values;
   const growth = await readGrowth(data);
   if (storage !== undefined && growth?.kind !== "found") {
@@ -164,7 +164,15 @@ async function grow({ output, shards, storage, config, settings, logger, life }:
   const apiAddresses = masters.map((address) => portAbove(address, 1));
   const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host)?.mutualTls });
   try {
-    const progress = await carryOut(growth, { data, admin, masters, shards, storage, logger, signal: life.signal });
+    const progress = await carryOut(growth, {
+      data,
+      admin,
+      masters,
+      shards,
+      storage,
+      logger,
+      signal: lifecycle.signal,
+    });
     if (progress === undefined) return;
     if (output.json) output.object({ event: "complete", deploymentId, ...progress });
     else output.line(`deployment ${deploymentId} is ${progressText(progress)}`);

@@ -8,7 +8,7 @@
 import { errorText } from "../../../shared/errors.js";
 import type { LocalCluster, Member } from "../local/local-cluster.js";
 import { CREATE_MS, statusAt } from "../local/local-cluster.js";
-import { ClusterFailure, type Limit } from "../local/wait.js";
+import { ClusterFailure, type Deadline } from "../local/wait.js";
 import { Load } from "./demo-load.js";
 import type { DemoReport } from "./demo-report.js";
 import { StatusFeed } from "./demo-status.js";
@@ -28,7 +28,7 @@ export interface StoryContext {
   readonly cluster: LocalCluster;
   readonly options: StoryOptions;
   readonly view: DemoView;
-  readonly limit: Limit;
+  readonly limit: Deadline;
 }
 
 const MASTERS = 3;
@@ -56,7 +56,7 @@ export class DemoStory {
   readonly #cluster: LocalCluster;
   readonly #options: StoryOptions;
   readonly #view: DemoView;
-  readonly #limit: Limit;
+  readonly #limit: Deadline;
   readonly #load = new Load();
   readonly #views = new HostViews();
   readonly #feed: StatusFeed;

@@ -6,7 +6,7 @@ import { encodeKvAnswer } from "../../../nodehost/apps/kv/kv-codec.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { Limit } from "../local/wait.js";
+import { Deadline } from "../local/wait.js";
 import { checkWrites, type HostViews, votersAtStrength } from "./demo-verify.js";
 import { keyOf, ShardLedger } from "./demo-writer.js";
 
@@ -84,7 +84,7 @@ test("the check of writes follows a replica that is moved while it reads", async
       return isFirst ? encodeKvAnswer({ found: true, bytes: kvBytes("1,") }) : undefined;
     },
   });
-  const limit = new Limit(5_000, new AbortController().signal);
+  const limit = new Deadline(5_000, new AbortController().signal);
   const check = await checkWrites([ledger], { client } as unknown as HostViews, { limit, addressesOf: () => places });
   assert.deepEqual([check.lost, check.unwitnessed], [1, 0]);
   assert.match(check.findings.join("\n"), /value 2 .* through api1\n.*value 2 .* through api3$/);

@@ -7,7 +7,7 @@ import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../../nodehost/apps/i
 import { HostClient } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
-import type { Limit } from "../local/wait.js";
+import type { Deadline } from "../local/wait.js";
 import { ClusterFailure } from "../local/wait.js";
 import { checkShard, compareHashes, type HostRead, parseValues, sumChecks, type WriteCheck } from "./demo-check.js";
 import { KEYS, type ShardLedger } from "./demo-writer.js";
@@ -96,7 +96,7 @@ export async function checkWrites(
 }
 
 export interface Where {
-  readonly limit: Limit;
+  readonly limit: Deadline;
   /** API addresses of the hosts that run the shard's replicas. */
   addressesOf(shardId: number): Promise<readonly string[]> | readonly string[];
 }
@@ -149,7 +149,7 @@ export async function replicasEqual(
 
 export interface EqualOptions {
   readonly voters: number;
-  readonly limit: Limit;
+  readonly limit: Deadline;
   readonly limitMs: number;
   /** API addresses of all live hosts. */
   addresses(): readonly string[];

@@ -12,7 +12,7 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { durationText } from "../../../shared/text/duration.js";
 import { exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
-import { ClusterFailure, Limit } from "../local/wait.js";
+import { ClusterFailure, Deadline } from "../local/wait.js";
 import { verdictOf } from "./demo-report.js";
 import { DemoStory, type StoryOptions } from "./demo-story.js";
 import { createDemoView, type DemoView } from "./demo-view.js";
@@ -48,7 +48,7 @@ interface Frame {
 }
 
 async function runIn(cluster: LocalCluster, options: DemoOptions, { view, stop }: Frame): Promise<number> {
-  const limit = new Limit(TOTAL_LIMIT_MS, stop);
+  const limit = new Deadline(TOTAL_LIMIT_MS, stop);
   const story = new DemoStory({ cluster, options, view, limit });
   try {
     const report = await story.run();

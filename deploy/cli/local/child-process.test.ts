@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { DrumlineProcess } from "./child-process.js";
-import { ClusterFailure, Limit } from "./wait.js";
+import { ClusterFailure, Deadline } from "./wait.js";
 
 async function run(t: TestContext, script: string): Promise<DrumlineProcess> {
   const dir = await tempDir();
@@ -46,7 +46,7 @@ test("a child that ignores SIGTERM is killed", async (t) => {
 });
 
 test("a wait that times out says what it waited for and why it did not happen", async () => {
-  const limit = new Limit(30, new AbortController().signal);
+  const limit = new Deadline(30, new AbortController().signal);
   const probe = (): never => {
     throw new Error("not yet");
   };
@@ -58,7 +58,7 @@ test("a wait that times out says what it waited for and why it did not happen", 
 
 test("a wait returns the result of the probe, and ends when it is canceled", async () => {
   const stop = new AbortController();
-  const limit = new Limit(60_000, stop.signal);
+  const limit = new Deadline(60_000, stop.signal);
   let calls = 0;
   assert.equal(await limit.until("third time", () => (++calls === 3 ? "here" : undefined), { everyMs: 1 }), "here");
   const waiting = limit.until("never", () => false, { everyMs: 1 });

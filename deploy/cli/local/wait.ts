@@ -15,7 +15,7 @@ export interface WaitOptions {
   readonly everyMs?: number;
 }
 
-export class Limit {
+export class Deadline {
   readonly signal: AbortSignal;
   readonly #startMs = performance.now();
   readonly #endMs: number;

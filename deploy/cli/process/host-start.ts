@@ -3,7 +3,7 @@ import { once } from "node:events";
 import type { App, HostStartContext } from "../../../nodehost/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { logFieldsOf } from "../../../shared/text/thrown.js";
-import type { ProcessLife } from "./process-life.js";
+import type { ProcessLifecycle } from "./process-lifecycle.js";
 
 /**
  * Calls them one after the other. If one throws, logs its stack and rejects with DL_ERR_APP_INVALID. A shutdown ends the
@@ -11,10 +11,10 @@ import type { ProcessLife } from "./process-life.js";
  */
 export async function startApps(
   apps: readonly App[],
-  life: ProcessLife,
+  lifecycle: ProcessLifecycle,
   context: Omit<HostStartContext, "signal">,
 ): Promise<void> {
-  const { signal } = life;
+  const { signal } = lifecycle;
   for (const app of apps) {
     if (app.onHostStart === undefined || signal.aborted) continue;
     const logger = context.logger.child({ app: app.name });
@@ -23,7 +23,7 @@ export async function startApps(
     } catch (error) {
       if (signal.aborted) return;
       logger.error(logFieldsOf(error), "onHostStart threw an error, so the host does not start");
-      life.abortStart();
+      lifecycle.abortStart();
       const what = `onHostStart of app "${app.name}" threw: ${errorText(error)}`;
       throw new OpError("DL_ERR_APP_INVALID", what, { cause: error });
     }

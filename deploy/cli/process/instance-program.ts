@@ -4,7 +4,7 @@ import { awaitParent } from "../../../shared/instances/index.js";
 import { EXIT } from "../common/failure.js";
 import { Output } from "../common/output.js";
 import { openNodeHost, readyLine } from "./open-nodehost.js";
-import { ProcessLife } from "./process-life.js";
+import { ProcessLifecycle } from "./process-lifecycle.js";
 import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
 import { startUp } from "./start-up.js";
 
@@ -13,7 +13,7 @@ const parent = await awaitParent();
 const { json, values, hasNats } = inputOf(parent.data);
 const settings = settingsOfInstance(values, parent.instance);
 const fields = { instance: parent.instance };
-const life = new ProcessLife(json);
+const lifecycle = new ProcessLifecycle(json);
 
 /** The first instance also answers for the others, because health checks of a machine usually ask one port. */
 function notReady(): string {
@@ -28,14 +28,14 @@ async function open(): Promise<void> {
       output: new Output(json),
       values: settings,
       hasNats,
-      life,
+      lifecycle,
       logFields: fields,
       notReady,
       onCaughtUp: () => parent.sendBehind(false),
     });
     parent.sendReady(readyLine(json, host, fields));
   } catch (error) {
-    // The failure must be sent before `life` closes the channel.
+    // The failure must be sent before `lifecycle` closes the channel.
     await parent.sendFailure(error);
     throw error;
   }
@@ -51,4 +51,4 @@ function isInput(data: unknown): data is InstanceInput {
 }
 
 // Exits without a message, because the parent process prints why an instance did not start.
-await life.run(settings.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));
+await lifecycle.run(settings.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));

@@ -13,7 +13,7 @@ import { loadApps } from "./apps.js";
 import { startApps } from "./host-start.js";
 import { joinMasters } from "./join-masters.js";
 import { onErrorOf } from "./module-errors.js";
-import type { ProcessLife } from "./process-life.js";
+import type { ProcessLifecycle } from "./process-lifecycle.js";
 import { listenOption, processEnv } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
 
@@ -39,7 +39,7 @@ export interface HostProcess {
   readonly values: NodeHostConfig;
   /** False if `values.nats` is only the default. */
   readonly hasNats: boolean;
-  readonly life: ProcessLife;
+  readonly lifecycle: ProcessLifecycle;
   /** Added to every line of the log. */
   readonly logFields?: object;
   /** Why the process is not ready although its host is; empty = it is ready. */
@@ -52,7 +52,7 @@ export async function openNodeHost({
   output,
   values,
   hasNats,
-  life,
+  lifecycle,
   logFields = {},
   notReady,
   onCaughtUp,
@@ -63,7 +63,7 @@ export async function openNodeHost({
   const late: { host?: NodeHost; readiness?: { readonly why: string } } = {};
   // Started first and closed last, so that the process reports "alive" while it recovers and "not ready" while it
   // stops.
-  const http = await startHttp(life, {
+  const http = await startHttp(lifecycle, {
     address: listenAddressesOf(values).httpAddress,
     registry,
     onScrape: () => late.host?.writeHealthMetrics(),
@@ -73,10 +73,10 @@ export async function openNodeHost({
       (notReady?.() ?? ""),
   });
   const note = (text: string): void => output.note(text);
-  const { bus, deploymentId, onOpen } = await joinMasters({ values, hasNats, env, note, signal: life.signal });
-  life.defer(() => bus.close());
+  const { bus, deploymentId, onOpen } = await joinMasters({ values, hasNats, env, note, signal: lifecycle.signal });
+  lifecycle.defer(() => bus.close());
   const host = await openHost(values, {
-    options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: life.fatal },
+    options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: lifecycle.fatal },
     master: { nats: bus, controlSignatures: values.controlSignatures },
     calls: {
       onError: onErrorOf(apps),
@@ -88,17 +88,17 @@ export async function openNodeHost({
       const readiness = opened.watchReadiness(() => bus.status().connected);
       late.readiness = readiness;
       void readiness.whenReady.then(onCaughtUp);
-      if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env, onErrorOf(apps)));
+      if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(env, onErrorOf(apps)));
       const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
-      life.defer(() => closeHost(opened, env, { rttMs: values.rttMs, timeoutMs }));
+      lifecycle.defer(() => closeHost(opened, env, { rttMs: values.rttMs, timeoutMs }));
     },
   });
   refuseMasterData(host, values.data);
   onOpen();
-  const objectsAddress = await openObjectsPort(host, values, (close) => life.defer(close));
+  const objectsAddress = await openObjectsPort(host, values, (close) => lifecycle.defer(close));
   const objects = objectsAddress === undefined ? {} : { objectsAddress };
-  await startApps(apps, life, { host, logger: env.logger, metrics: registry.promRegistry });
-  life.becomeReady();
+  await startApps(apps, lifecycle, { host, logger: env.logger, metrics: registry.promRegistry });
+  lifecycle.becomeReady();
   const { hostId, raftAddress, apiAddress } = host;
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
   return { raftAddress, apiAddress, httpAddress, ...objects, hostId, deploymentId, pid: process.pid };

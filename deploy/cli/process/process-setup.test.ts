@@ -134,7 +134,7 @@ test("listeners beyond this machine without certificates are named in a warning"
   assert.deepEqual(of({ host: "db1", tlsCa: "a", tlsCert: "b", tlsKey: "c" }), []);
 });
 
-test("a token with a character that is invalid in headers is refused by name", () => {
+test("a token with a character that is invalid in headers is rejected, and the error names the cause", () => {
   for (const [token, name] of [
     ["abc\r", "U+000D"],
     ["“abc”", "U+201C"],

@@ -7,13 +7,13 @@ import { test } from "node:test";
 /** Its shutdown lasts until its standard input ends. It prints a line at its start, at its shutdown and at each signal. */
 const PROGRAM = `
 import { once } from "node:events";
-import { ProcessLife } from ${JSON.stringify(new URL("./process-life.js", import.meta.url).href)};
-const life = new ProcessLife();
-life.defer(() => {
+import { ProcessLifecycle } from ${JSON.stringify(new URL("./process-lifecycle.js", import.meta.url).href)};
+const lifecycle = new ProcessLifecycle();
+lifecycle.defer(() => {
   console.log("stopping");
   return once(process.stdin.resume(), "end");
 });
-await life.run(600_000, async () => {
+await lifecycle.run(600_000, async () => {
   process.on("SIGTERM", () => console.log("signal"));
   console.log("started");
 });`;

@@ -4,7 +4,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
-import { ProcessLife } from "./process-life.js";
+import { ProcessLifecycle } from "./process-lifecycle.js";
 
 const SHUTDOWN_TIMEOUT_MS = 5_000;
 
@@ -18,12 +18,12 @@ export async function runBroker(output: Output, flags: BrokerFlags): Promise<nev
   if (!/^\d+$/.test(flags.port) || port > 65_535) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `port is ${flags.port}, expected an integer from 0 to 65535`);
   }
-  const life = new ProcessLife(output.json);
-  return await life.run(SHUTDOWN_TIMEOUT_MS, async () => {
+  const lifecycle = new ProcessLifecycle(output.json);
+  return await lifecycle.run(SHUTDOWN_TIMEOUT_MS, async () => {
     const env = createRealEnv({ logger: loggerOf(output, "warn") });
     const broker = await startEmbeddedBroker({ host: flags.host, port, env });
-    life.defer(() => broker.close());
-    life.becomeReady();
+    lifecycle.defer(() => broker.close());
+    lifecycle.becomeReady();
     if (output.json) output.object({ event: "ready", kind: "broker", url: broker.url, pid: process.pid });
     else output.line(`broker ready: ${broker.url} (development only: production runs nats-server)`);
   });

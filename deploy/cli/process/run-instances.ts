@@ -15,7 +15,7 @@ import {
 } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
-import { ProcessLife } from "./process-life.js";
+import { ProcessLifecycle } from "./process-lifecycle.js";
 
 /** The program of one instance. Its input is an InstanceInput. */
 export const INSTANCE_PROGRAM = new URL("./instance-program.js", import.meta.url);
@@ -36,9 +36,9 @@ export async function runInstances(
   count: number,
 ): Promise<never> {
   const logger = loggerOf(output, values.logLevel);
-  const life = new ProcessLife(output.json, logger);
+  const lifecycle = new ProcessLifecycle(output.json, logger);
   const limitMs = values.shutdownTimeout + EXIT_MS;
-  return await life.run(limitMs + EXIT_MS, async () => {
+  return await lifecycle.run(limitMs + EXIT_MS, async () => {
     const input: InstanceInput = { json: output.json, values, hasNats };
     warnOfHeaps(count, logger);
     const supervisor = new Supervisor({
@@ -48,11 +48,11 @@ export async function runInstances(
       startChild: (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener, count),
       onReady: (line) => output.line(String(line)),
     });
-    life.defer(() => supervisor.stop(limitMs));
+    lifecycle.defer(() => supervisor.stop(limitMs));
     // Kills the hosts on every exit, including the immediate one after a second signal.
     process.once("exit", () => supervisor.kill());
     await supervisor.ready;
-    life.becomeReady();
+    lifecycle.becomeReady();
   });
 }
 

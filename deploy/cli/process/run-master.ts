@@ -34,7 +34,7 @@ import { askMasters } from "./find-shard-zero.js";
 import { loggerOf } from "./logger.js";
 import { withReachablePorts } from "./own-name.js";
 import { PlannerProcess } from "./planner-process.js";
-import { ProcessLife } from "./process-life.js";
+import { ProcessLifecycle } from "./process-lifecycle.js";
 import { busOf, listenOption, processEnv } from "./process-setup.js";
 
 export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
@@ -61,17 +61,17 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   const isSpare = identity === undefined && spares.includes(raftAddress);
   const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
   if (identity === undefined) identify({ raftAddress, dataDir: values.data, initial: members }, [], known);
-  const life = new ProcessLife(output.json, logger);
+  const lifecycle = new ProcessLifecycle(output.json, logger);
   const context = {
     output,
     values,
-    life,
+    lifecycle,
     members,
     raftAddress,
     known: async () => known,
     assumeNew: assumeNew === true,
   };
-  return await life.run(values.shutdownTimeout, async () => void (await openMaster(context)));
+  return await lifecycle.run(values.shutdownTimeout, async () => void (await openMaster(context)));
 }
 
 /** A spare master waits until the leading one has added it in the place of a lost one. */
@@ -91,7 +91,7 @@ async function untilNeeded(
 export interface MasterContext {
   readonly output: Output;
   readonly values: MasterConfig;
-  readonly life: ProcessLife;
+  readonly lifecycle: ProcessLifecycle;
   /** The masters listed in the configuration. */
   readonly members: readonly MasterMember[];
   readonly raftAddress: string;
@@ -103,9 +103,9 @@ export interface MasterContext {
   readonly move?: MasterOptions["move"];
 }
 
-/** Opens a master with its ports, and prints its ready line. `life` closes them. */
+/** Opens a master with its ports, and prints its ready line. `lifecycle` closes them. */
 export async function openMaster(context: MasterContext): Promise<Master> {
-  const { output, values, life, members, raftAddress, known, assumeNew, joining } = context;
+  const { output, values, lifecycle, members, raftAddress, known, assumeNew, joining } = context;
   const { deploymentId, data, rttMs, downAfter } = values;
   const { env, registry } = processEnv(output, values);
   const addresses = addressesOf(values);
@@ -114,11 +114,11 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const scrapes: Scrapes = {};
   const bus = busOf(values, env, `master-${raftAddress}`);
   // Its connection would keep the process alive after a failed start.
-  life.defer(() => bus.close());
+  lifecycle.defer(() => bus.close());
   const { mutualTls, tokenFile }: Partial<Security> = securityOf(values) ?? {};
   // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready"
   // while it stops.
-  const http: string = await startHttp(life, {
+  const http: string = await startHttp(lifecycle, {
     address: listen.httpAddress,
     registry,
     notReady: () => whyDeaf(bus.status()) || (late.readiness?.why ?? ""),
@@ -147,14 +147,14 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     timing: deriveTiming(downAfter),
     ...{ removeDownMs: values.removeDownAfter, rttMs, dataCheckIntervalMs: values.dataCheckInterval },
     logger: env.logger,
-    onFatal: life.fatal,
+    onFatal: lifecycle.fatal,
     ...(listen.listenAddress === undefined ? {} : { listenAddress: listen.listenAddress }),
     mutualTls,
     controlSignatures: values.controlSignatures,
   });
   late.master = master;
   late.readiness = master.store.host.watchReadiness();
-  life.defer(() => master.close());
+  lifecycle.defer(() => master.close());
   const { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead } = values;
   const settings = { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead };
   const address = listen.apiAddress ?? portAbove(listen.listenAddress ?? raftAddress, 1);
@@ -170,11 +170,11 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     ...apiSecurity,
   });
   late.api = api;
-  life.defer(() => api.close());
+  lifecycle.defer(() => api.close());
   const schedules = new Schedules(env, master, schedulesOf(values));
-  life.defer(() => schedules.close());
-  startPlanner(life, master, values.planner);
-  life.becomeReady();
+  lifecycle.defer(() => schedules.close());
+  startPlanner(lifecycle, master, values.planner);
+  lifecycle.becomeReady();
   const apiAddress = withPortOf(addresses.apiAddress ?? raftAddress, api.address);
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
   tellReady(output, master, { raftAddress, apiAddress, httpAddress });
@@ -201,12 +201,12 @@ function tellReady(output: Output, master: Master, bound: Record<`${"raft" | "ap
 }
 
 /** A missing module is only a warning, because the deployment needs this master for its quorum and for repairs. */
-function startPlanner(life: ProcessLife, master: Master, path: string | undefined): void {
+function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string | undefined): void {
   if (path !== undefined && !existsSync(path)) {
     master.options.env.logger.warn({ planner: path }, "the planner module does not exist: copy it to this master");
   }
   const rounds = new PlannerRounds(master, path === undefined ? undefined : new PlannerProcess(path));
-  life.defer(async () => rounds.close());
+  lifecycle.defer(async () => rounds.close());
 }
 
 /**

@@ -10,7 +10,7 @@ import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { loggerOf } from "./logger.js";
 import { withReachablePorts } from "./own-name.js";
-import { ProcessLife } from "./process-life.js";
+import { ProcessLifecycle } from "./process-lifecycle.js";
 
 /** Highest value of `ports`: two more ports follow it. */
 const PORTS_MAX = 65_533;
@@ -27,9 +27,9 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
     return await runInstances(output, { values, hasNats }, count);
   }
   const { openNodeHost, readyLine } = await import("./open-nodehost.js");
-  const life = new ProcessLife(output.json, logger);
-  return await life.run(values.shutdownTimeout, async () => {
-    output.line(readyLine(output.json, await openNodeHost({ output, values, hasNats, life })));
+  const lifecycle = new ProcessLifecycle(output.json, logger);
+  return await lifecycle.run(values.shutdownTimeout, async () => {
+    output.line(readyLine(output.json, await openNodeHost({ output, values, hasNats, lifecycle })));
   });
 }
 

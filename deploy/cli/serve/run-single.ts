@@ -16,7 +16,7 @@ import { withIpv4Fallback } from "../process/ipv6.js";
 import { loggerOf } from "../process/logger.js";
 import { onErrorOf } from "../process/module-errors.js";
 import { hiddenLoopback, loopbackText } from "../process/own-name.js";
-import { ProcessLife } from "../process/process-life.js";
+import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
 
 /** The module and the checked settings of `drumline serve`, on one machine or on several. */
@@ -37,8 +37,8 @@ export async function runSingle(serving: Serving): Promise<never> {
   const { output, module, shards, storage, changeLog, config } = serving;
   const { values } = config;
   const logger = loggerOf(output, values.logLevel);
-  const life = new ProcessLife(output.json, logger);
-  return await life.run(values.shutdownTimeout, async () => {
+  const lifecycle = new ProcessLifecycle(output.json, logger);
+  return await lifecycle.run(values.shutdownTimeout, async () => {
     const apps = await loadApps(module === undefined ? values.apps : [...values.apps, asMain(module)]);
     const hasMain = apps.some(({ name }) => name === MAIN);
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
@@ -52,7 +52,7 @@ export async function runSingle(serving: Serving): Promise<never> {
       showErrors: process.env["NODE_ENV"] === "development",
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
     };
-    const { signal, fatal: onFatal } = life;
+    const { signal, fatal: onFatal } = lifecycle;
     const starting = startSingle({
       settings,
       apps,
@@ -66,14 +66,14 @@ export async function runSingle(serving: Serving): Promise<never> {
       onHostOpen: (host, { metrics }) => {
         // Without an HTTP port, nothing serves the metrics.
         const { promRegistry } = metrics instanceof ProcessMetrics ? metrics : new ProcessMetrics();
-        return startApps(apps, life, { host, logger, metrics: promRegistry });
+        return startApps(apps, lifecycle, { host, logger, metrics: promRegistry });
       },
     });
     // A signal may come while it starts.
-    life.defer(async () => await (await starting.catch(() => undefined))?.close());
+    lifecycle.defer(async () => await (await starting.catch(() => undefined))?.close());
     const single = await starting;
-    if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(single.env, calls.onError));
-    life.becomeReady();
+    if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(single.env, calls.onError));
+    lifecycle.becomeReady();
     tell(serving, single, hasMain);
   });
 }

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { HostViews } from "../../../deploy/cli/demo/demo-verify.js";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
-import { Limit } from "../../../deploy/cli/local/wait.js";
+import { Deadline } from "../../../deploy/cli/local/wait.js";
 import { KvClient } from "../../../nodehost/kv.js";
 import { connect } from "../../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
@@ -178,5 +178,5 @@ async function isHealthy({ control }: LocalCluster): Promise<boolean> {
 }
 
 function until<T>(what: string, probe: () => Promise<T | undefined>): Promise<T> {
-  return new Limit(600_000, new AbortController().signal).until(what, probe, { everyMs: 200 });
+  return new Deadline(600_000, new AbortController().signal).until(what, probe, { everyMs: 200 });
 }

@@ -6,7 +6,7 @@
 import type { Histogram } from "hdr-histogram-js";
 import { HostViews, type Placed, votersAtStrength } from "../../../deploy/cli/demo/demo-verify.js";
 import { CREATE_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
-import { Limit } from "../../../deploy/cli/local/wait.js";
+import { Deadline } from "../../../deploy/cli/local/wait.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
@@ -193,5 +193,5 @@ function leaderFirst(voters: readonly Placed[]): string[] {
 }
 
 function until<T>(what: string, probe: () => Promise<T | undefined>): Promise<T> {
-  return new Limit(LIMIT_MS, new AbortController().signal).until(what, probe, { everyMs: LOOK_MS });
+  return new Deadline(LIMIT_MS, new AbortController().signal).until(what, probe, { everyMs: LOOK_MS });
 }

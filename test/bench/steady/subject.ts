@@ -1,5 +1,5 @@
 /** What the benchmark needs of a system that keeps user records on three servers. */
-import { Limit } from "../../../deploy/cli/local/wait.js";
+import { Deadline } from "../../../deploy/cli/local/wait.js";
 import type { Defer } from "../accounts/servers.js";
 
 /** In the order in which it runs. The host that fails does not return, and a new one takes its place in the repair. */
@@ -45,6 +45,6 @@ export function recordOf(number: number) {
 
 /** Polls rarely, because the servers share the cores. */
 export async function until(holds: () => Promise<boolean>): Promise<void> {
-  const limit = new Limit(PATIENT.timeoutMs, new AbortController().signal);
+  const limit = new Deadline(PATIENT.timeoutMs, new AbortController().signal);
   await limit.until("the end of the work", () => holds().catch(() => false), { everyMs: 250 });
 }

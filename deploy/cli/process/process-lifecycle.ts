@@ -15,7 +15,7 @@ const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
 const KEEP_ALIVE_MS = 2 ** 30;
 const EXIT_AFTER_FAILURE_MS = 1_000;
 
-export class ProcessLife {
+export class ProcessLifecycle {
   readonly #stop = new AbortController();
   readonly #steps: (() => unknown)[] = [];
   readonly #json: boolean;

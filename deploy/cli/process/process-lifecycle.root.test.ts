@@ -16,13 +16,13 @@ const urlOf = (file: string): string => new URL(file, import.meta.url).href;
 const PROGRAM = `
 import { execFileSync } from "node:child_process";
 import { constants, openSync, write } from "node:fs";
-import { ProcessLife } from ${JSON.stringify(urlOf("./process-life.js"))};
+import { ProcessLifecycle } from ${JSON.stringify(urlOf("./process-lifecycle.js"))};
 import { FatalStorageError } from ${JSON.stringify(urlOf("../../../shared/errors.js"))};
 const pipe = process.argv[1];
 execFileSync("mkfifo", [pipe]);
 const bytes = Buffer.alloc(1 << 20);
 write(openSync(pipe, constants.O_RDWR), bytes, 0, bytes.length, null, () => {});
-setTimeout(() => new ProcessLife().fatal(new FatalStorageError("a write hangs", { stuck: true })), 500);
+setTimeout(() => new ProcessLifecycle().fatal(new FatalStorageError("a write hangs", { stuck: true })), 500);
 `;
 
 const IN_NAMESPACE = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"];
