@@ -1,7 +1,9 @@
 /** NATS over TLS: which server certificates are accepted for which forms of the server's address. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { after, test } from "node:test";
 import { startTlsServer } from "../../test/kit/bus/tls-server.js";
 import { TestCa } from "../../test/kit/certificates.js";
@@ -9,7 +11,7 @@ import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { type Logger, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { createNatsBus, type NatsTlsOptions } from "./nats-bus.js";
-import { identityOf } from "./server-address.js";
+import { identityOf, parseServer, probeServer } from "./server-address.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
@@ -88,6 +90,15 @@ test("connecting leaves no unfinished TLS handshake for the server to log", asyn
     assert.equal(await connected(`nats://127.0.0.1:${server.port}`, { caFile, handshakeFirst }), "connected");
     assert.equal(server.countUnfinished(), 0);
   }
+});
+
+test("a frozen server that should begin with TLS fails the probe", async (t) => {
+  const server = createServer((socket) => socket.on("error", () => {}).resume()).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close());
+  const address = parseServer(`127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const options = { timers: createRealEnv().timers, timeoutMs: 100, signal: t.signal, greeting: false };
+  await assert.rejects(probeServer(address, options), { code: "DL_ERR_UNREACHABLE" });
 });
 
 test("a server that requires TLS gets it without settings, verified with the system's CAs", async () => {

@@ -92,7 +92,7 @@ export interface ProbeOptions {
   readonly timers: Timers;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
-  /** False if TLS starts before the greeting. Then a successful connect is sufficient. */
+  /** False if TLS starts before the greeting. Then the handshake takes the place of the greeting. */
   readonly greeting: boolean;
   /** The client's certificate, for servers that ask for one. */
   readonly tls?: { readonly certFile?: string; readonly keyFile?: string } | undefined;
@@ -109,13 +109,18 @@ export interface ProbeResult {
 export function probeServer(server: ServerAddress, options: ProbeOptions): Promise<ProbeResult> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: server.host, port: server.port });
+    // Set once the server has greeted or finished its handshake. No later failure makes it count as unreachable.
     let answer: ProbeResult | undefined;
     const answered = (offersTls: boolean, expectsTls: boolean): void => {
       const result = { address: socket.remoteAddress ?? server.host, offersTls };
-      answer = result;
       socket.removeAllListeners("data");
-      if (expectsTls) shakeHandsAndClose(socket, server, options, () => done(result));
-      else done(result);
+      if (options.greeting) answer = result;
+      const secure = expectsTls ? shakeHandsAndClose(socket, server, options) : undefined;
+      if (secure === undefined) done(result);
+      secure?.on("error", () => done(result)).on("close", () => done(result));
+      secure?.on("secureConnect", () => {
+        answer = result;
+      });
     };
     const done = (result: ProbeResult | OpError): void => {
       timer.cancel();
@@ -150,19 +155,18 @@ export function probeServer(server: ServerAddress, options: ProbeOptions): Promi
 }
 
 /**
- * Sends no data, so it need not verify the server. It ignores failures, because the real connection will report them.
- * Destroying `socket` also ends the TLS connection.
+ * Sends no data, so it need not verify the server. Returns undefined if the certificate files are unusable. The real connection
+ * will report that, and any TLS error. Destroying `socket` also ends the TLS connection.
  */
-function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: ProbeOptions, done: () => void): void {
+function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: ProbeOptions): Socket | undefined {
   const read = (file: string | undefined): Buffer | undefined => (file === undefined ? undefined : readFileSync(file));
   try {
     const own = { cert: read(tls?.certFile), key: read(tls?.keyFile) };
     const secure = connectTls({ socket, ...identityOf(server), ...own, rejectUnauthorized: false });
     // Closing with unread input would reset the connection, perhaps before the server has finished its handshake.
-    secure.on("secureConnect", () => secure.end()).resume();
-    secure.on("error", done).on("close", done);
+    return secure.on("secureConnect", () => secure.end()).resume();
   } catch {
-    done();
+    return undefined;
   }
 }
 
