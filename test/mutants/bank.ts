@@ -3,6 +3,7 @@ import { CLIENT } from "./bank-client.js";
 import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { FEED } from "./bank-feed.js";
 import { IMPORTS } from "./bank-imports.js";
+import { LEADER_WORK } from "./bank-leader-work.js";
 import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
@@ -17,6 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LOG,
   ...MASTERS,
   ...EXACTLY_ONCE,
+  ...LEADER_WORK,
   ...OUTSIDE_WORLD,
   ...RELEASES,
   ...RIGHTS,

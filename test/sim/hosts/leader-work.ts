@@ -1,0 +1,242 @@
+/**
+ * One seeded run of an app with `whileLeader`, through elections, transfers, partitions and restarts. Its runs behave in
+ * all the ways that the contract allows: they return, throw, or ignore their signal and keep proposing.
+ *
+ * The invariants:
+ * - A run's proposals are appended only in its term. The Raft log is the witness, and not what the host has answered.
+ * - A replica has at most one run that is not aborted.
+ * - A run begins on the leader of its term, once that has applied all earlier entries.
+ * - When the faults have ended, the leader has a run, and no other replica has one that is not aborted.
+ */
+import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import {
+  type App,
+  isOpError,
+  type LeaderContext,
+  LIMITS,
+  type LogEntry,
+  type NodeHost,
+} from "../../../nodehost/index.js";
+import { type Env, pause } from "../../../shared/env/env.js";
+import { diskKvApp } from "./disk-kv.js";
+import { JOURNAL } from "./journal.js";
+import { KV, kvPut, SHARD, SimCluster, type SimMachine } from "./sim-cluster.js";
+
+const FAULTS = ["transfer", "transfer", "isolate", "stall", "crash", "restartReplica", "drain"] as const;
+const FAULTS_PER_RUN = 25;
+const QUERY = encodeKvQuery({ op: "get", key: kvBytes("k") });
+const PROPOSAL = /<proposal (\d+)>/;
+
+interface Run {
+  readonly number: number;
+  /** The process. The runs of a crashed one are never aborted. */
+  readonly env: Env;
+  readonly context: LeaderContext;
+  /** Applied index of its replica at the beginning. */
+  readonly applied: number;
+}
+
+interface Proposal {
+  readonly term: number;
+  outcome: "applied" | "rejected" | "unknown";
+}
+
+export interface LeaderWorkResult {
+  readonly problems: readonly string[];
+  readonly runs: number;
+  readonly terms: number;
+  readonly applied: number;
+  readonly rejected: number;
+}
+
+export async function leaderWorkRun(seed: number): Promise<LeaderWorkResult> {
+  return await new LeaderWork(seed).run();
+}
+
+class LeaderWork {
+  readonly #cluster: SimCluster;
+  readonly #seed: number;
+  readonly #runs: Run[] = [];
+  readonly #proposals: Proposal[] = [];
+  readonly #entries: LogEntry[] = [];
+  readonly #problems: string[] = [];
+  /** The current process of each machine. */
+  readonly #envs = new Map<number, Env>();
+  #isCalm = false;
+  #isOver = false;
+
+  constructor(seed: number) {
+    this.#seed = seed;
+    // A log with many segments would force snapshots.
+    const segmentSizes = { firstBytes: 1024 * 1024, maxBytes: 2 * 1024 * 1024 };
+    this.#cluster = new SimCluster({ seed, segmentSizes, knobs: { delayMinMs: 0.2, delayMaxMs: 6 } });
+  }
+
+  async run(): Promise<LeaderWorkResult> {
+    const cluster = this.#cluster;
+    const { world } = cluster;
+    for (const machine of cluster.machines) await this.#open(machine);
+    await cluster.startKv(3, { snapshotEntries: 0 });
+    for (let i = 0; i < FAULTS_PER_RUN; i++) {
+      await world.run(world.random.int(700));
+      await this.#strike(FAULTS[world.random.int(FAULTS.length)] ?? "transfer");
+      await this.#readLog();
+    }
+    this.#isCalm = true;
+    // Outlasts an election, and the backoff of a run that has just thrown.
+    await world.run(5_000);
+    this.#checkLiveRuns();
+    this.#isOver = true;
+    await world.run(1_000);
+    await this.#checkLog(cluster.host(await cluster.leader()));
+    await cluster.close();
+    const count = (wanted: string): number => this.#proposals.filter(({ outcome }) => outcome === wanted).length;
+    const terms = new Set(this.#runs.map(({ context }) => context.term)).size;
+    const runs = this.#runs.length;
+    return { problems: this.#problems, runs, terms, applied: count("applied"), rejected: count("rejected") };
+  }
+
+  async #open(machine: SimMachine): Promise<void> {
+    const cluster = this.#cluster;
+    const base = [JOURNAL, KV, diskKvApp(machine.disk)][this.#seed % 3] ?? KV;
+    const app: App = { ...base, whileLeader: (context) => this.#whileLeader(machine, context) };
+    machine.app = app;
+    const host = await cluster.world.until(cluster.openHost(machine.number, { apps: [app] }));
+    this.#envs.set(machine.number, host.options.env ?? cluster.env);
+  }
+
+  async #strike(fault: (typeof FAULTS)[number]): Promise<void> {
+    const cluster = this.#cluster;
+    const { world, network } = cluster;
+    const number = world.random.next() < 0.8 ? await cluster.leader() : world.random.int(3);
+    const machine = cluster.machine(number);
+    const host = cluster.host(number);
+    const forMs = 50 + world.random.int(800);
+    switch (fault) {
+      case "transfer":
+        await world.until(host.requestLeaderTransfer(SHARD, 1 + ((number + 1 + world.random.int(2)) % 3)).completed);
+        break;
+      case "isolate":
+        network.partition(
+          [machine.address],
+          cluster.machines.filter((other) => other !== machine).map(({ address }) => address),
+        );
+        await world.run(forMs);
+        network.heal();
+        break;
+      case "stall":
+        machine.stall(forMs);
+        await world.run(forMs);
+        break;
+      case "crash":
+        cluster.crash(number);
+        await world.run(forMs);
+        await this.#open(machine);
+        break;
+      case "restartReplica": {
+        const app = cluster.appOf(number);
+        await world.until(host.stopShard(SHARD));
+        await world.until(host.restartReplica(SHARD, number + 1, new Map([[app.name, app]])));
+        break;
+      }
+      case "drain":
+        await world.until(host.drain({ timeoutMs: 1_000 }));
+        host.undrain();
+    }
+  }
+
+  async #whileLeader({ number, host }: SimMachine, context: LeaderContext): Promise<void> {
+    const env = this.#envs.get(number);
+    if (env === undefined || host === undefined) throw this.#problem(`a run began on host ${number} before it opened`);
+    const { state, term, appliedIndex } = host.stats(SHARD);
+    if (state !== "leader" || term !== context.term) this.#problem(`a run of term ${context.term} began on a ${state}`);
+    for (const other of this.#runs) {
+      if (other.env !== env || other.context.signal.aborted) continue;
+      this.#problem(
+        `host ${number} began a run in term ${term}, and its run of term ${other.context.term} is not aborted`,
+      );
+    }
+    this.#runs.push({ number, env, context, applied: appliedIndex });
+    const kind = this.#isCalm ? 1 : env.random.next();
+    // This work continues after the run has ended, and for a while after its abort.
+    const work = this.#keepProposing(context, env);
+    if (kind < 0.2) return;
+    if (kind < 0.45) {
+      await pause(env.timers, env.random.int(200));
+      throw new Error("a planned failure");
+    }
+    await context.read(QUERY);
+    await work;
+  }
+
+  async #keepProposing({ term, signal, propose }: LeaderContext, env: Env): Promise<void> {
+    for (let afterAbort = 0; afterAbort < 20 && !this.#isOver; afterAbort += Number(signal.aborted)) {
+      const proposal: Proposal = { term, outcome: "unknown" };
+      const id = this.#proposals.push(proposal) - 1;
+      const wasAborted = signal.aborted;
+      propose(kvPut("k", `<proposal ${id}>`)).then(
+        () => {
+          proposal.outcome = "applied";
+          if (wasAborted) this.#problem(`proposal ${id} was accepted after the abort of its run`);
+        },
+        (error: unknown) => {
+          if (isOpError(error)) proposal.outcome = error.outcome;
+          else this.#problem(`proposal ${id} failed with ${String(error)}`);
+        },
+      );
+      await pause(env.timers, this.#isCalm ? 200 : 1 + env.random.int(30));
+    }
+  }
+
+  #checkLiveRuns(): void {
+    const leader = this.#cluster.leaderNow();
+    const { term } = this.#cluster.host(leader).stats(SHARD);
+    const live = this.#runs
+      .filter(({ number, env, context }) => this.#envs.get(number) === env && !context.signal.aborted)
+      .map(({ number, context }) => `host ${number} in term ${context.term}`);
+    if (live.join() !== `host ${leader} in term ${term}`) {
+      this.#problem(`host ${leader} leads in term ${term}, but the runs that are not aborted are [${live.join()}]`);
+    }
+  }
+
+  /** Collects the committed entries from any host that has them. A host that has restarted often compacts its log. */
+  async #readLog(): Promise<void> {
+    for (const { number } of this.#cluster.machines) {
+      const host = this.#cluster.host(number);
+      const [first, last] = [this.#entries.length + 1, host.stats(SHARD).appliedIndex];
+      if (last < first) continue;
+      const query = host.queryRaftLog(SHARD, first, last + 1, LIMITS.logQueryBytesMax);
+      this.#entries.push(...(await this.#cluster.world.until(query)).entries);
+    }
+  }
+
+  async #checkLog(host: NodeHost): Promise<void> {
+    const { world } = this.#cluster;
+    const last = await world.until(host.barrier(SHARD));
+    await this.#readLog();
+    const entries = this.#entries;
+    if (entries.length !== last) this.#problem(`only ${entries.length} of ${last} entries could be read`);
+    const appended = new Set<number>();
+    for (const { term, cmd } of entries) {
+      const id = Number(PROPOSAL.exec(Buffer.from(cmd).toString("latin1"))?.[1]);
+      const proposal = this.#proposals[id];
+      if (proposal === undefined) continue;
+      if (proposal.term !== term) this.#problem(`proposal ${id} of term ${proposal.term} was appended in term ${term}`);
+      if (appended.has(id)) this.#problem(`proposal ${id} was appended twice`);
+      appended.add(id);
+    }
+    for (const [id, { outcome }] of this.#proposals.entries()) {
+      if (outcome === "unknown" || appended.has(id) === (outcome === "applied")) continue;
+      this.#problem(`proposal ${id} was reported as ${outcome}, but the log says otherwise`);
+    }
+    for (const { context, applied } of this.#runs) {
+      const missing = entries.find(({ index, term }) => term < context.term && index > applied);
+      if (missing !== undefined) this.#problem(`a run of term ${context.term} began before entry ${missing.index}`);
+    }
+  }
+
+  #problem(what: string): Error {
+    this.#problems.push(`at ${Math.round(this.#cluster.world.nowMs)} ms: ${what}`);
+    return new Error(what);
+  }
+}
