@@ -17,7 +17,10 @@ export interface AgentOptions {
   readonly reportIntervalMs: number;
   /** Creates the current report. */
   readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
-  /** The present row of one replica; undefined if it does not run. Without it, the end of a copy waits for a report. */
+  /**
+   * The current report row of one replica; undefined if it does not run. Without this function, the masters learn of a
+   * finished snapshot transfer only from the next regular report.
+   */
   readonly rowOf?: (shardId: ShardId) => ClusterInfo | undefined;
   /** Called when the masters have answered a report. */
   readonly onAnswered?: () => void;
@@ -25,7 +28,9 @@ export interface AgentOptions {
 
 /** Time between reports while a replica that was just started has no leader, for at most one report interval. */
 const STARTING_MS = 200;
-/** Time between two looks at the copies that this host sends or receives, and how many of them it looks at. */
+/**
+ * The polling interval for snapshot transfers that this host sends or receives, and the most transfers that it polls.
+ */
 const COPIES = { lookMs: 100, max: 16 };
 /**
  * A report visits every replica. A host with many replicas therefore pauses between early reports, or a stream of requests
@@ -42,7 +47,7 @@ export class MasterAgent {
   #again = false;
   #lost = false;
   #isStarted = false;
-  /** Time of the last report that was sent before its time. */
+  /** Time of the last report that was sent ahead of schedule. */
   #pokedMs = Number.NEGATIVE_INFINITY;
   #soon: TimerHandle | undefined;
   #copies: TimerHandle | undefined;
@@ -72,7 +77,7 @@ export class MasterAgent {
     });
   }
 
-  /** Sends a last report, so that the masters know at once that the host is stopping. */
+  /** Sends a last report, so that the masters know immediately that the host is stopping. */
   async stop(): Promise<void> {
     this.#stopping = true;
     this.#timer?.cancel();
@@ -148,8 +153,8 @@ export class MasterAgent {
   }
 
   /**
-   * The masters wait for two results that none of their requests announces: the first leader of a new shard, and whether
-   * a new peer can be reached.
+   * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
+   * connecting to a new peer. No request of the masters triggers a report when these happen.
    */
   #followStart({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;
@@ -162,8 +167,8 @@ export class MasterAgent {
   }
 
   /**
-   * The masters take the next step of a repair, and start the next copy, when both ends have reported that a copy is over.
-   * No request announces that moment either.
+   * The masters take the next step of a repair, and start the next snapshot transfer, only when sender and receiver
+   * have both reported the end of a transfer. No request triggers a report at that moment, so the agent polls for it.
    */
   #followCopies({ clusterInfo }: NodeHostInfo): void {
     const { env, rowOf, reportIntervalMs } = this.#options;
@@ -196,7 +201,10 @@ export class MasterAgent {
   }
 }
 
-/** True if the replica waits for its first data, or leads a member without a vote that answers and is behind. */
+/**
+ * True if the replica waits for its first data, or is the leader of a non-voting member that responds and is still
+ * catching up.
+ */
 function hasCopy(row: ClusterInfo, heardMs: number): boolean {
   if (row.pending) return row.fault === "";
   return row.progress.some(

@@ -17,7 +17,7 @@ import { connectMasters, type MasterBusOptions } from "./master-bus.js";
 const TIMEOUT_MS = 10_000;
 const ASK_MS = 2_000;
 const PAUSE_MS = 250;
-/** Pause between the questions of a host that is open. */
+/** Pause between attempts once the host has opened without an answer. */
 const LATE_PAUSE_MS = 1_000;
 
 /** Undefined if no master answers in time. The host then opens with the default id, and logs a warning. */
@@ -68,8 +68,8 @@ export async function awaitDeployment(
 }
 
 /**
- * Stands for the host while it is being opened, because a client cannot be created without one. The masters do not know
- * the host yet, so they have no requests for it.
+ * A placeholder for the host while it is being opened, because a client cannot be created without one. The masters do
+ * not know the host yet, so they have no requests for it.
  */
 function hostToBe(hostId: HostId): MasterClientHost {
   const { code, message: detail } = new OpError("DL_ERR_WARMING_UP", "the host is being opened");

@@ -3,7 +3,10 @@ import type { DiskSpace, Files } from "../../shared/files/port.js";
 import type { DataPlace } from "../datadir/data-paths.js";
 
 export interface ReportedSpace extends DiskSpace {
-  /** Set if the figures are those of the log's disk. Copies of shards go to the other one. */
+  /**
+   * Set if the other fields describe the log's disk. This is then the data disk, on which received snapshots are
+   * stored.
+   */
   readonly data?: DiskSpace;
 }
 

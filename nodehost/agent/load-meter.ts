@@ -15,7 +15,7 @@ export type ProposalTimes = () => { readonly count: number; readonly sum: number
 const SAMPLE_MS = 500;
 /** Weight of the newest sample. A change shows after about ten samples. */
 const WEIGHT = 0.1;
-/** Without a write for this many samples, the measured duration is no longer valid. */
+/** Without a write for this many samples, the measured latency is discarded. */
 const FORGET_SAMPLES = 120;
 /** Minimum interval of rate measurements. Shorter ones are inaccurate, and reports may also be requested in between. */
 const RATE_MS_MIN = 1_000;
@@ -64,7 +64,7 @@ export class LoadMeter {
     this.#timer?.cancel();
   }
 
-  /** A write in progress counts with its current age, so that a hanging disk shows. */
+  /** A write in progress counts with its current age, so that a hanging disk shows up in reports. */
   effort(): Effort {
     const diskWriteMs = Math.max(this.#diskWriteMs ?? 0, this.#logDb.appendAgeMs());
     return {

@@ -1,11 +1,11 @@
 /**
- * Measures for how long the members of the shards led here have been behind. A number of entries does not tell: under
- * heavy writes a thousand are a moment, and behind a thin line ten large ones are an hour.
+ * Measures for how long the members of the shards led here have been behind. A lag in entries says little: under heavy
+ * writes a thousand entries take a moment, and over a slow link ten large ones take an hour.
  */
 import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Index, TimeMs } from "../../shared/types/ids.js";
 
-/** What the leader had committed at a report, and the member did not have. */
+/** The leader's commit index at the time of a report, which the member had not reached. */
 interface Mark {
   readonly index: Index;
   readonly atMs: TimeMs;
@@ -14,7 +14,7 @@ interface Mark {
 }
 
 export class MemberLags {
-  /** Only of members that were behind at the last report. */
+  /** Has entries only for members that were behind at the last report. */
   #marks = new Map<string, Mark>();
 
   /** Sets `behindMs` in the rows of one report. A lag below `usualMs` is left out, unless the member is new. */

@@ -12,8 +12,9 @@ import { isEquivalentRow, isSameLoad, isSameOutsideChecksums } from "../../share
 import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
 
 /**
- * A growing silence is reported after `intervals` report intervals, which is less than the time between two regular reports.
- * From `longIntervals` on, the masters no longer count the member as live, and a growth by `longShare` is precise enough.
+ * A member that stays silent is reported again once its silence has grown by `intervals` report intervals, which is
+ * less than the time between two regular reports. After `longIntervals`, the masters no longer count the member as
+ * live, so it is enough to report when the silence has grown by the fraction `longShare`.
  */
 const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 

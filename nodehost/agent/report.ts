@@ -59,11 +59,11 @@ export interface ReportContext {
   readonly apps: ReadonlyMap<string, unknown>;
   readonly sequence?: number;
   readonly stopping?: boolean;
-  /** Called when the replicas are read, so that both are of one moment. Default: none. */
+  /** Called together with reading the replicas, so that both describe the same moment. Default: none. */
   readonly silentPeers?: () => NodeHostInfo["silentPeers"];
   /** See ShardInfoOptions. Masters do not use the hashes in reports. */
   readonly skipStateHash?: boolean;
-  /** Lineage and term of the highest master that the host has obeyed. */
+  /** The highest lineage and term of any master whose request this host has accepted. */
   readonly highestMaster?: { readonly lineage: number; readonly term: number };
 }
 

@@ -224,7 +224,7 @@ export class RequestExecutor {
     }
   }
 
-  /** An import that was interrupted continues, because the replica is durable before it starts. */
+  /** Repeating the request resumes an interrupted import, because the replica is stored durably before it starts. */
   async #restore(shardId: ShardId, action: Extract<HostAction, { readonly kind: "restore" }>): Promise<void> {
     const { host, apps, identity } = this.#options;
     const { replicaId, lineage } = action;

@@ -15,7 +15,10 @@ import type { MachineSizes } from "./machine-sizes.js";
 
 /** Long enough that a few requests more or less per second are not noticeable. */
 const WINDOW_MS = 5_000;
-/** A shard of objects ends its window after this much log and time. In a whole window an import could outgrow a split. */
+/**
+ * A shard of objects ends its window early once it has written this many bytes and this much time has passed. Otherwise
+ * an import could grow the shard past its split size before the masters hear of it.
+ */
 const SHORT_WINDOW = { bytes: 2_000_000, ms: 1_000 };
 
 /** A change is noticeable if it is larger than this and than a quarter of the last reported value. */
@@ -31,7 +34,10 @@ const NOTICEABLE = {
 };
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
-/** The masters fill heaps by this figure, so a change is noticeable from this part of it, and of the whole heap. */
+/**
+ * The masters place replicas by heap use. A change is noticeable if it exceeds both of these fractions: of the shard's
+ * heap use, and of the heap limit.
+ */
 const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 
 export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
@@ -147,7 +153,8 @@ function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | un
 }
 
 function windowMs(replica: MeteredReplica, { isLeader, bytes, load }: Metered): number {
-  // A new leader has not read the size of its directory yet, and masters take a shard without a size to fit anywhere.
+  // A new leader has not read the size of its directory yet, and the masters assume that a shard without a size fits on
+  // any host.
   if (isLeader && replica.rsm.onDisk && !load?.sizeBytes) return SHORT_WINDOW.ms;
   const growsFast = isLeader && replica.rsm.enqueuedBytes - bytes >= SHORT_WINDOW.bytes;
   return growsFast && estimatesOf(replica) !== undefined ? SHORT_WINDOW.ms : WINDOW_MS;

@@ -1,6 +1,6 @@
 /**
- * Carries out the masters' requests of a split. Each ends when there is something to report, because the shard is
- * paused until the masters know of it.
+ * Carries out the masters' requests during a shard split. Each request waits until its result can be reported, because
+ * the shard stays paused until the masters have seen that result.
  */
 import { backoffMs } from "../../shared/backoff.js";
 import { type Env, pause } from "../../shared/env/env.js";
@@ -19,7 +19,10 @@ export interface SplitHost {
   readonly env: Env;
 }
 
-/** Limit of each wait. The masters repeat a request, and a later one for the same shard waits for this one. */
+/**
+ * Timeout of each wait. It is short, because the masters repeat a request anyway, and later requests for the same shard
+ * queue behind this one.
+ */
 const STEP = { timeoutMs: 3_000 };
 const POLL_MS = 5;
 const POLL_MS_MAX = 100;
@@ -36,7 +39,7 @@ export async function orderShard(on: SplitHost, shardId: ShardId, action: Of<"fr
   await objects.call(operationCall(shardId, "retire", { splitId, children: action.children }), STEP);
 }
 
-/** A child that is stored already is only started, so an interrupted request continues. */
+/** A child that is already stored is only started, so repeating an interrupted request completes it. */
 export async function createChildren(on: SplitHost, action: Of<"createChildren">): Promise<void> {
   const { host } = on;
   const children = action.children.filter(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId));
@@ -59,14 +62,17 @@ async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild
   });
 }
 
-/** A shard that cannot empty its outbox would pause until the masters abort the split. So it waits while still open. */
+/**
+ * A shard that cannot empty its outbox would pause until the masters abort the split. So wait for the outbox while the
+ * shard still serves calls.
+ */
 async function untilNoBacklog(on: SplitHost, shardId: ShardId): Promise<void> {
   const { splitOf, backlogOf } = objectsOf(on);
   if (await until(on, () => splitOf(shardId)?.phase !== "open" || backlogOf(shardId) === undefined)) return;
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlogOf(shardId)}`);
 }
 
-/** Also ends if the split is over. */
+/** Also returns if the split has already ended. */
 async function untilSealed(on: SplitHost, shardId: ShardId, splitId: number): Promise<void> {
   const isReached = await until(on, () => {
     const split = objectsOf(on).splitOf(shardId);
