@@ -130,7 +130,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     this.#services?.report();
   }
 
-  /** Takes the level in force from a master in this process, without waiting for a report. @internal */
+  /** Learns the deployment's feature level from a master in this process, without waiting for a report. @internal */
   learnFeatureLevel(level: number): Promise<void> {
     return this.parts.level.learn(level);
   }

@@ -66,9 +66,15 @@ export interface Services {
   close(): Promise<void>;
 }
 
-/** Time limit for a page of the registry. It is short, because a client is waiting and the masters may be down. */
+/**
+ * Timeout for reading one page of the registry from the masters. It is short, because a client is waiting and the
+ * masters may be down.
+ */
 const REGISTRY_PAGE_MS = 1_000;
-/** A start waits for the disk and, after a crash, for the child process that checks its file. */
+/**
+ * Restarts run concurrently, because each one waits for the disk and, after a crash, for the child process that checks
+ * its file.
+ */
 const RESTARTS_AT_ONCE = 4;
 
 export async function startServices(context: ServicesContext): Promise<Services> {
@@ -124,7 +130,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   }
 }
 
-/** An app of objects comes a second time, for keyspaces on disk. */
+/** An app of objects is also registered under a second name, which keyspaces on disk use. */
 function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
   for (const app of given) {
@@ -188,7 +194,7 @@ interface RunningAgent {
 
 /**
  * Runs the agent, and returns the function that stops it. A host that has only the default deployment id moves to the
- * deployment of the first masters that answer. Its agent then starts anew, because the id is part of every subject.
+ * deployment of the first masters that answer. Its agent is then restarted, because the id is part of every subject.
  */
 async function runAgent(context: ServicesContext, start: () => Promise<RunningAgent>): Promise<() => Promise<void>> {
   const { host, env, logDb, takeDeployment } = context;
@@ -312,7 +318,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // Only its answers show that a client of the application does not call `learnTime`.
+    // A custom master client may never call `learnTime`. That is known only once it has answered a report.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);
