@@ -36,7 +36,10 @@ export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }:
   return leaderId === 0 ? { sinceMs, answeredMs: new Map(answeredMs) } : undefined;
 }
 
-/** A malformed message reveals the wrong kind if its entries or snapshot are meant for the other kind of replica. */
+/**
+ * Records if the leader mistakes this replica for a witness, or a witness for a replica with data. Its entries or
+ * snapshots are then rejected as malformed.
+ */
 export function noteWrongKind(s: RaftState, m: Message): void {
   if (m.to !== s.id || m.shardId !== s.shardId || m.from === s.id) return;
   const { witness } = s.config;

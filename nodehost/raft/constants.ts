@@ -19,7 +19,7 @@ export const NOTICES_MAX = 1024;
  * a follower, which is 2.
  */
 export const CUT_OFF_TIMEOUTS = 3;
-/** A leader gives up a snapshot stream that has not ended after this number of election timeouts. */
+/** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */
 export const SNAPSHOT_WAIT_TIMEOUTS = 600;
 
 /**

@@ -12,9 +12,9 @@ import type { RaftUpdate } from "./types.js";
 
 /**
  * True if something must be written. A new commit index alone is not a reason: a restarted replica learns it from its
- * leader, and every update includes it. The commit index of an applied membership change is written at once. Otherwise
- * replicas that restart without a leader would ask removed members for their votes, and a removed replica would
- * campaign because it does not know of its removal.
+ * leader, and every update includes it. The commit index of an applied membership change is written immediately.
+ * Otherwise replicas that restart without a leader would ask removed members for their votes, and a removed replica
+ * would campaign because it does not know of its removal.
  */
 export function updateDue(s: RaftState): boolean {
   if (s.term !== s.handedTerm || s.vote !== s.handedVote) return true;

@@ -2,7 +2,7 @@
  * Lease reads, off by default: while a quorum of the voters has promised not to vote, no other member can be elected.
  * Only this leader can commit entries then, so its commit index is a valid read index without a heartbeat round.
  *
- * This is sound only if (R24):
+ * This is safe only if (R24):
  * - A promise survives a restart: a starting replica assumes that it has made one (state.ts).
  * - The leader counts a promise from when it sent the request, not from the response.
  * - A voter keeps its promise even when it no longer knows the leader.
@@ -33,7 +33,7 @@ export function askForLease(s: RaftState): void {
   if (!usesLease(s) || s.leaseBarred) return;
   s.leaseRound += 1;
   s.leaseAsked.set(s.leaseRound, s.nowMs);
-  // A response to an older request would bring a promise that has already expired.
+  // Forget old requests: a response to one would carry a promise that has already expired.
   for (const [round, askedMs] of s.leaseAsked) {
     if (s.nowMs - askedMs <= s.config.electionTimeoutMs) break;
     s.leaseAsked.delete(round);

@@ -1,7 +1,7 @@
 /**
  * A leader whose own removal is in its log accepts no proposals until the removal is applied. A voter that helped to
- * commit the removal then holds the whole log, and can take over at once when it gets TimeoutNow. Otherwise the shard
- * would have no leader until an election timeout expires.
+ * commit the removal then holds the whole log, and can take over immediately when it gets TimeoutNow. Otherwise the
+ * shard would have no leader until an election timeout expires.
  */
 import { type EntryBlock, entriesOf } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";

@@ -76,7 +76,7 @@ export function configChangeApplied(s: RaftState, index: Index, membership: Memb
 export function restored(s: RaftState, meta: SnapshotMeta): void {
   if (s.restoring !== undefined && meta.index >= s.restoring.index) {
     s.restoring = undefined;
-    // The leader does not promote this member before it knows.
+    // Acknowledge now: the leader promotes this member only after it learns that the snapshot is restored.
     if (!s.isVoter && !s.config.witness) s.ackOwed = true;
   }
   if (s.restoring === undefined && meta.index <= s.log.commit) s.log.appliedTo(meta.index);

@@ -1,5 +1,5 @@
 /**
- * Collects everything that happened since the last output. All messages in an output can be sent at once: votes and
+ * Collects everything that happened since the last output. All messages in an output can be sent immediately: votes and
  * acknowledgements are created from durable state only, and messages of a new term have waited in send.ts.
  */
 import { NONE } from "../../shared/lazy-list.js";

@@ -12,7 +12,10 @@ interface Sent {
   next: Sent | undefined;
 }
 
-/** Replicate messages that are sent and not yet acknowledged. A linked list, because it has mostly one or none. */
+/**
+ * Replicate messages that are sent and not yet acknowledged. A linked list, because it usually holds at most one
+ * message.
+ */
 class Inflight {
   #oldest: Sent | undefined;
   #newest: Sent | undefined;

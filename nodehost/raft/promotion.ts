@@ -1,7 +1,7 @@
 /**
  * Automatic promotion of non-voting members that have caught up (thesis 4.2.1), on the leader. Invariant (R22): a
- * leader promotes no member that is silent, lags by more than the limit, or is still restoring its snapshot, neither by
- * policy nor by request (`isPremature`, P21). Such a voter raises the quorum, but can neither lead nor serve.
+ * leader promotes no member that is silent, lags by more than the limit, or is still restoring its snapshot, whether by
+ * policy or by request (`isPremature`, P21). Such a voter raises the quorum, but can neither lead nor serve.
  */
 
 import { defined } from "../../shared/assert.js";

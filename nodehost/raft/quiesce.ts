@@ -93,8 +93,8 @@ export function rouses(s: RaftState, m: Message): boolean {
 
 /**
  * Ends quiescence, when the engine suspects a member's host or on any input except a late response. A leader sends
- * heartbeats at once and gives its peers time to answer; any other member starts a whole election timeout. Reads need
- * no special rule, because the leader then confirms them with a round of its term.
+ * heartbeats immediately and gives its peers time to answer; any other member starts a whole election timeout. Reads
+ * need no special rule, because the leader then confirms them with a round of its term.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;
@@ -115,14 +115,15 @@ export function wakeForRequest(s: RaftState): void {
   }
   s.activeMs = s.nowMs;
   s.contactSinceMs = s.nowMs;
-  // The host's pulse stops covering this shard, so the next heartbeat must not be skipped because of earlier messages.
+  // The pulses between hosts no longer stand in for this shard's heartbeats, so do not skip the next heartbeat because
+  // of earlier messages.
   for (const peer of s.peers.values()) peer.saidMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
 }
 
 /**
- * The host of the leader has failed. The preferred candidate campaigns at once, the other members wait for an election
- * timeout.
+ * The host of the leader has failed. The preferred candidate campaigns immediately, and the other members wait for an
+ * election timeout.
  */
 export function leaderGone(s: RaftState): void {
   if (!s.quiesced || s.role === "leader") return;

@@ -70,7 +70,7 @@ export function readRoundDue(s: RaftState): boolean {
   );
 }
 
-/** Starts one round for all waiting requests. The only voter of a shard confirms it at once. */
+/** Starts one round for all waiting requests. The only voter of a shard confirms it immediately. */
 export function startReadRound(s: RaftState): void {
   if (!readRoundDue(s)) return;
   const { reads } = s;

@@ -17,8 +17,9 @@ import type { RaftState } from "./state.js";
  * Returns the change to append, or undefined if the leader must refuse it. A new voter cannot be in contact before it
  * is a member. If the quorum would depend on it, it first joins as a non-voting member, and is promoted when it has
  * caught up (`JOINING` in promotion.ts). A witness cannot join this way and is refused, with one exception: a sole
- * voter could never get a witness otherwise. Its proposer asks the witness's host first, and sets `bootstrap` if that
- * has answered. The mark never reaches the log, where it would skip the checks of the change.
+ * voter could never get a witness otherwise. In that case the proposer first probes the witness's host, and sets
+ * `bootstrap` on the change if the host answers. That flag is cleared before the change is appended, because in the log
+ * it would disable the checks when the change is applied.
  */
 export function safeChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
   if (change.kind === "addWitness" && change.bootstrap) {

@@ -101,8 +101,8 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 }
 
 /**
- * A member does not answer a message that only advances its commit index. An empty message that asks for a lost
- * acknowledgement therefore carries no higher commit index than the heartbeat before it.
+ * A member does not answer a message that only advances its commit index. So an empty message that is meant to trigger
+ * a lost acknowledgement again must not carry a higher commit index than the heartbeat before it.
  */
 function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readonly EntryBlock[]): void {
   const { shardId, id: from, term, lineage } = s;
@@ -229,7 +229,7 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
   peer.fetching = false;
   peer.verifyCredit = true;
   if (peer.state === "snapshot" && snapshotOverdue(s, peer)) peer.becomeProbe(peer.match + 1);
-  // Only an acknowledgement tells that a restore has ended, and it may be lost.
+  // Only an acknowledgement tells the leader that a restore has ended. It may be lost, so keep asking for one.
   if (seemsLost(s, peer) || peer.restoring) peer.emptyDue = true;
   if (peer.emptyDue || peer.state !== "replicate") s.replicateDue = true;
   if (m.round > peer.confirmedRound && m.round <= s.reads.lastRound) {

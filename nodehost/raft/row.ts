@@ -67,7 +67,7 @@ export interface RaftRow extends Readonly<Copied> {
   readonly leaseAsked: LazyMap<number, TimeMs> | undefined;
 }
 
-/** True if the core is quiesced, and neither its owner nor a peer has anything left to do for it. */
+/** True if the core is quiesced, and has no output, writes or requests left to finish. */
 export function canPack(s: RaftState): boolean {
   const { log, out } = s;
   if (!s.quiesced || hasOutput(s) || log.applied !== log.last || log.writesInFlight > 0) return false;

@@ -1,7 +1,7 @@
 /**
  * Every message of the core goes through `send`. Messages that carry the current term wait here until that term is
- * durable, because otherwise a crash could undo what they say (R9). Pre-votes, granted pre-votes, CommitNews and
- * removal notices state nothing about the sender's term and do not wait.
+ * durable, because otherwise a crash could make this replica forget a term that it has announced (R9). Pre-votes,
+ * granted pre-votes, CommitNews and removal notices state nothing about the sender's term and do not wait.
  */
 import { NONE, pushed } from "../../shared/lazy-list.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";

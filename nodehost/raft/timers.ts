@@ -40,8 +40,8 @@ function leaderTick(s: RaftState): void {
     becomeFollower(s, s.term, 0);
     return;
   }
-  // Without check-quorum the leader stays in office. It then sends heartbeats so rarely that the followers which still
-  // receive them can elect another leader between two of them (P17).
+  // Without check-quorum the leader does not step down. It then sends heartbeats so rarely that the followers which
+  // still receive them can elect another leader between two of them (P17).
   const intervalMs = s.cutOff ? CUT_OFF_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time: a tick is handled slightly late, and the next heartbeat
   // would then be due just after the next tick and miss it.
@@ -60,8 +60,8 @@ export function stepDown(s: RaftState): void {
 
 /**
  * Keeps this replica from leading while its host is drained of leaders: it ignores TimeoutNow, and waits some extra
- * election timeouts before it campaigns. If no other member wins in that time it campaigns all the same, because a
- * leader on this host is better than none. A current leader keeps leading until somebody transfers its leadership.
+ * election timeouts before it campaigns. If no other member wins in that time it campaigns anyway, because a leader on
+ * this host is better than none. A current leader keeps leading until somebody transfers its leadership.
  */
 export function avoidLeadership(s: RaftState, on: boolean): void {
   s.avoidsLeadership = on;

@@ -1,6 +1,6 @@
 /**
  * Leadership transfer on the leader (thesis 3.10): the leader refuses proposals, sends the target the rest of the log,
- * and then TimeoutNow, which makes the target campaign at once.
+ * and then TimeoutNow, which makes the target campaign immediately.
  *
  * Invariants (R19):
  * - TimeoutNow goes only to another voter that holds the whole log durably, and never while a membership change is not

@@ -17,7 +17,7 @@ export interface PromotionPolicy {
   readonly maxLagEntries: number;
   /** Number of consecutive successful rounds before the promotion. */
   readonly rounds: number;
-  /** The leader gives up the promotion after this time. */
+  /** The leader abandons the promotion after this time. */
   readonly timeoutMs: number;
 }
 
@@ -281,7 +281,7 @@ export type BlockedReason =
    * committed.
    */
   | { readonly kind: "logAhead"; readonly by: ReplicaId; readonly lastIndex: Index; readonly lastTerm: Term }
-  /** The leader treats this replica as a witness although it is none, or the other way round. */
+  /** The leader treats this replica as a witness although it is not one, or the other way round. */
   | { readonly kind: "wrongKind"; readonly by: ReplicaId };
 
 export interface RaftStatus {
@@ -344,7 +344,7 @@ export interface Counters {
  * of inputs the caller takes one output with `takeOutput()` and processes it in this order:
  * 1. Append `update` (if any) to the log store, together with the updates of other replicas, and call
  *    `persisted(sequence)` when it is durable.
- * 2. Send `messages` at once, without waiting for that write.
+ * 2. Send `messages` immediately, without waiting for that write.
  * 3. Apply `committed`.
  * 4. Answer the `readStates` whose index is applied, and report `dropped`.
  *
@@ -385,7 +385,7 @@ export interface RaftCore {
    * proposal would be dropped now, but a leader will accept it soon.
    */
   isChangingLeader(nowMs: TimeMs): boolean;
-  /** True if receiving `message` would cause nothing now, so that it can wait for the next input. */
+  /** True if receiving `message` now would produce no output, so that it can wait for the next input. */
   mayWait(message: Message): boolean;
   /** Handles a message from a peer that the decoder has accepted. Never throws, whatever the message contains. */
   receive(message: Message, nowMs: TimeMs): void;
