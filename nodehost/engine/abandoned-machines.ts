@@ -1,6 +1,6 @@
 /**
  * Closes the state machines of stopped replicas. A machine is closed after its last update, and one that hangs would
- * keep its replica from ever stopping. Such a machine is abandoned: the stop goes on without it, and it is closed if
+ * keep its replica from ever stopping. Such a machine is abandoned: the stop continues without it, and it is closed if
  * its update ever ends.
  *
  * Invariant: the directory of an abandoned on-disk machine is not opened again, because the update may still write.

@@ -1,6 +1,6 @@
 /**
  * Moves the leadership of a replica that cannot serve its clients: its disk is full, or it does not keep up with its
- * shard (apply-watch.ts). A replica in such a state ignores TimeoutNow, so leaderships do not circle.
+ * shard (apply-watch.ts). A replica in such a state ignores TimeoutNow, so the leadership does not come straight back.
  *
  * Invariant: a leader steps down only while a voter that can succeed it is in contact and has the whole log. Without a
  * leader, even the clients of the healthy replicas would not be served.
@@ -57,9 +57,9 @@ export class Handovers {
   }
 
   /**
-   * Does nothing unless the replica leads. Without a cause, it has work for which it has no room. Only a call or an
-   * append begins that handover: idle shards stay quiesced, and their elections would use up the space that the log
-   * reserves.
+   * Does nothing unless the replica leads. Without a cause, it has writes for which it has no disk space. Only a call
+   * or an append begins that handover: idle shards stay quiesced, and their elections would use up the space that the
+   * log reserves.
    */
   begin(replica: UnfitLeader, cause?: Cause): void {
     const { raft, electionTimeoutMs } = replica;

@@ -1,5 +1,5 @@
 /**
- * Passes heartbeats and their responses to the core at once, without a turn: in a busy shard they are most of the
+ * Passes heartbeats and their responses to the core immediately, without a turn: in a busy shard they are most of the
  * messages, and rarely cause more than one further message. Everything else that they cause is done in a turn. If the
  * replica already waits for a turn, its heartbeats wait for it, too, so that no message overtakes an earlier one.
  */

@@ -8,7 +8,7 @@ export class ShardLocks {
     return this.#held.has(shardId);
   }
 
-  /** Resolves when the current operation on the shard has ended, at once if there is none. Never rejects. */
+  /** Resolves when the current operation on the shard has ended, immediately if there is none. Never rejects. */
   whenFree(shardId: ShardId): Promise<void> {
     return this.#held.get(shardId) ?? Promise.resolve();
   }

@@ -19,10 +19,10 @@ export interface IncomingSnapshot {
 }
 
 /**
- * Resolves when the snapshot is durable, or not needed. An interrupted transfer continues where it broke off, if the
- * sender still has the same file. The stream of an on-disk state machine starts again, because the sender no longer has
- * the state from which it was made. A complete file that the core does not install is removed with the next snapshot,
- * or at the next start.
+ * Resolves when the snapshot is durable, or not needed. An interrupted transfer resumes where it stopped, if the sender
+ * still has the same file. The stream of an on-disk state machine starts again, because the sender no longer has the
+ * state from which it was made. A complete file that the core does not install is removed with the next snapshot, or at
+ * the next start.
  */
 export async function takeSnapshot(
   replica: Replica | undefined,

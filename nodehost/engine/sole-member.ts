@@ -32,8 +32,8 @@ export interface SoleMember {
 
 /**
  * Creates the entry for a replica that is not running. Everything in its log counts as committed. The entry is a
- * membership change that removes all other members for good and raises the lineage by one. `target` is the new address
- * of the replica, "" = unchanged. Rejects with DL_ERR_REJECTED if the replica cannot continue alone.
+ * membership change that removes all other members permanently and raises the lineage by one. `target` is the new
+ * address of the replica, "" = unchanged. Rejects with DL_ERR_REJECTED if the replica cannot continue alone.
  */
 export async function soleMember(
   logDb: LogDb,

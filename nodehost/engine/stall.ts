@@ -15,8 +15,9 @@ const STALL_TICKS = 2;
 const ROUND_TICKS = 2;
 
 /**
- * For how long a host may neither send nor answer heartbeats. A busy peer judges before it reads the messages of its
- * latest round, so that round adds to the silence. One more tick is left for the network, and for rounds that vary.
+ * The longest time for which a host may neither send nor answer heartbeats. A busy peer checks its timeouts before it
+ * reads the messages of its latest round, so that round adds to the silence. One more tick is left for the network, and
+ * for rounds that vary.
  */
 export function silenceMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;
@@ -28,7 +29,7 @@ export class StallWatch {
   #startMs: TimeMs = Number.NEGATIVE_INFINITY;
   #endMs: TimeMs = Number.NEGATIVE_INFINITY;
   #lostMs = 0;
-  /** The time since the last tick that is not lost. */
+  /** The time since the last tick that counts towards election timeouts. */
   #countedMs = 0;
 
   constructor(tickMs: number, nowMs: TimeMs) {

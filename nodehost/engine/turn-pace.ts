@@ -1,6 +1,6 @@
 /**
- * Decides when a turn begins: normally at once, after the input that has already arrived. A busy host first waits for
- * an append in progress, because fewer turns with more replicas and larger batches cost less.
+ * Decides when a turn begins: normally right after the input that has already arrived. A busy host first waits for an
+ * append in progress, because fewer turns with more replicas and larger batches cost less.
  */
 import type { TimerHandle, Timers } from "../../shared/env/env.js";
 

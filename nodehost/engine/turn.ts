@@ -81,7 +81,7 @@ export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnCo
   return skipped.length === 0 ? unfinished : [...skipped, ...unfinished];
 }
 
-/** Returns the present time. The budget is checked between two updates, so only a slow update exceeds it by far. */
+/** Returns the current time. The budget is checked between two updates, so only a slow update exceeds it by far. */
 function endOfApply(replica: TurnPart, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
   const { shardId } = replica;
   const endMs = now();

@@ -9,8 +9,9 @@ export const LATE_MS = 100;
 /** Weight of the newest entry in the moving average. */
 const NEWEST = 0.25;
 /**
- * The delays of late entries add up in a leaky bucket, and the replica keeps falling behind when it holds `OFTEN_MS`.
- * One entry adds at most a third of that, so that a single long command or a pause of the process is not enough.
+ * The delays of late entries add up in a leaky bucket, and the replica counts as often late once the bucket holds
+ * `OFTEN_MS`. One entry adds at most a third of that, so that a single long command or a pause of the process is not
+ * enough.
  */
 const OFTEN_MS = 3_000;
 const ENTRY_MS_MAX = 1_200;

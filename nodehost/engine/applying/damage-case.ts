@@ -1,16 +1,16 @@
 /**
- * Decides whether a replica with a damaged state machine yields to the other voters, or serves on.
+ * Decides whether a replica with a damaged state machine yields to the other voters, or keeps serving.
  *
  * Invariants:
- * - A replica yields only on recent evidence of a voter that can take its place. A damaged replica answers no question
- *   about its progress, so a voter that answers is sound.
+ * - A replica yields only on recent evidence of a voter that can take its place. A damaged replica answers no progress
+ *   query, so a voter that answers is healthy.
  * - Such a voter must keep up. One that is behind may need a snapshot, which only this replica could send.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { Damage } from "../../rsm/index.js";
 import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
 
-/** All times are on a clock that stands still while the process does. */
+/** All times are on a clock that excludes stalls of this process. */
 export class DamageCase {
   readonly #openedMs: TimeMs;
   readonly #sound = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
@@ -36,7 +36,7 @@ export class DamageCase {
     else if (nowMs - this.#openedMs > ANSWER_LIFE_MS) damage.verdict = "servesOn";
   }
 
-  /** The sound voters. Those that want to lead, if there are any. */
+  /** The healthy voters. If some of them are willing to lead, only those. */
   successors(): ReplicaId[] {
     const sound = [...this.#sound];
     const willing = sound.filter(([, { mayLead }]) => mayLead);

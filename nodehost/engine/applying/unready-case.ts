@@ -1,15 +1,15 @@
 /**
- * Knows the voters that should lead in place of a replica that is not ready: its data is not checked yet after a
- * crash, or its host still starts other replicas, so that no client can reach it.
+ * Tracks the voters that should lead instead of a replica that is not ready: its data is not checked yet after a crash,
+ * or its host still starts other replicas, so that no client can reach it.
  *
- * Invariant: the replica avoids the leadership only on recent evidence of such a voter. After a crash of all hosts there
- * is none, and the election is not delayed.
+ * Invariant: the replica avoids the leadership only on recent evidence of such a voter. After a crash of all hosts
+ * there is none, and the election is not delayed.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
 
 export class UnreadyCase {
-  /** The time of each one's last answer. */
+  /** The voters that are willing to lead, with the time of their last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();
   /** What this replica had applied at the last two polls. A follower is always a little behind its leader. */
   #applied: Index;

@@ -1,6 +1,7 @@
 /**
  * One table that says whether a replica may write, for each shortage of its host. The monitors in this folder only
- * measure. Proposals, the gate of objects, handovers, the intake of entries and reports all read this answer.
+ * measure. The same answer decides about proposals, calls of objects, leader handovers, entries from other leaders, and
+ * reports.
  *
  * The strictest row decides, and among equals the first. One exception: objects that may only delete do so however long
  * the log is, because deleting is the way out.
@@ -11,8 +12,8 @@ import type { Accepts, RefusalCause } from "../../../shared/types/capacity.js";
 export type Writer = "objects" | "others";
 
 /**
- * "atOnce": the leader looks for a voter with room whenever it has work, and no replica takes a leadership.
- * "paced": the same, but only after a write was refused, and with pauses in which deletions go on.
+ * "atOnce": the leader looks for a voter with free capacity whenever it has work, and no replica takes a leadership.
+ * "paced": the same, but only after a write was refused, and with pauses during which deletions can be committed.
  */
 export type Handover = "never" | "atOnce" | "paced";
 
@@ -37,12 +38,13 @@ export const SHORTAGES = {
   overfillsLog:     row(["log",    "nothing",   "nothing",   "never",  false]),
   // The disk of the log has space only for terms and votes.
   logFull:          row(["disk",   "nothing",   "nothing",   "atOnce", false]),
-  // On any member with data. Only Drumline's own machines in memory have these two.
+  // These two apply if the limit is reached on any member with data, and only to Drumline's own in-memory state
+  // machines.
   heapFull:         row(["heap",   "deletions", "deletions", "never",  true]),
   memoryFull:       row(["memory", "deletions", "deletions", "never",  true]),
-  // The log has space only for the entries under way.
+  // The log has space only for the entries in flight.
   logShort:         row(["disk",   "deletions", "nothing",   "atOnce", true]),
-  // The host lives on the reserve of its disk, and the file of the machine has no free pages.
+  // The host is using its disk reserve, and the state machine's file has no free pages.
   onReserve:        row(["disk",   "deletions", "all",       "paced",  true]),
   // The replica fills the log, because the disk has no space for its snapshot.
   snapshotRefused:  row(["disk",   "deletions", "nothing",   "atOnce", true]),

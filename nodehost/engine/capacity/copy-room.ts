@@ -1,22 +1,28 @@
 /**
- * Keeps the copies that masters order from filling the disk. The masters plan with estimates, and hosts may share a disk,
- * so the receiver checks again with every chunk.
+ * Keeps snapshot transfers to new replicas from filling the disk. The masters plan with estimates, and hosts may share
+ * a disk, so the receiver checks again with every chunk.
  *
- * Invariant: only a replica that has acknowledged nothing is given up. It cannot have been promoted, so no quorum needs it.
+ * Invariant: only a replica that has acknowledged nothing is abandoned. It cannot have been promoted, so no quorum
+ * needs it.
  */
 
 import { OpError } from "../../../shared/errors.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import type { HostedReplica } from "./ports.js";
 
-/** What a copy leaves for the log and for clients, unless the copy itself is smaller. */
+/**
+ * Free space that a transfer must leave for the log and for clients. A smaller snapshot only has to leave its own size.
+ */
 const MARGIN_BYTES = 4 * 1024 * 1024;
 
 export class CopyRoom {
   readonly #giveUp: (replica: HostedReplica, error: OpError) => void;
-  /** What each copy will still write. A machine on disk writes its state once more when it restores the snapshot. */
+  /**
+   * Bytes that each transfer has yet to write. An on-disk state machine writes its state once more when it restores the
+   * snapshot.
+   */
   readonly #owedBytes = new Map<HostedReplica, number>();
-  /** The room at the last look at the disk, without what has arrived since. */
+  /** Free space at the last poll of the disk, minus the bytes received since. */
   #roomBytes = Number.POSITIVE_INFINITY;
 
   /** `giveUp` stops a replica, and reports it with this error as its fault. */

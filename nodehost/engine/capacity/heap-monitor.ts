@@ -3,8 +3,9 @@
  * other members while it is full, because every replica has to store what a shard accepts. Needs no master.
  *
  * Invariants:
- * - Only a garbage collection makes a heap full. Estimates decide when to collect, and keep reports current.
- * - Decoded objects take only the room that nothing else needs. They never make a heap full, in reports either.
+ * - A heap counts as full only by a measurement after a garbage collection. Estimates decide when to collect, and keep
+ *   reports current.
+ * - Decoded objects use only heap that nothing else needs. They never make a heap full, in reports either.
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
  * - No member is stopped or held up. Only new writes are refused, and new replicas that have no vote yet.
  */
@@ -29,26 +30,38 @@ import { ProcessMemory } from "./process-memory.js";
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
 
 const LOOK_MS = 100;
-/** Time between two requested collections, for each MiB that is live. V8 ends a process that mostly collects. */
+/**
+ * Time between two requested collections, for each MiB that is live. V8 aborts a process that spends most of its time
+ * collecting.
+ */
 const PAUSE_MS_PER_MIB = 5;
 /** While nothing is known to have changed, a full heap is measured after this many pauses. */
 const IDLE_PAUSES = 20;
 const TELL_MS = 1_000;
-/** A host stays full for its peers during its restart, but not after its death. */
+/**
+ * For this long after its last pulse, a peer still counts as full. That covers its restart, but a dead peer does not
+ * block writes.
+ */
 const PEER_FULL_MS = 15_000;
-/** A new replica is given up only if the heap has grown by this share since its start. */
+/** A new replica is abandoned only if the heap has grown by this share since its start. */
 const GROWTH_SHARE = 1 / 32;
 /** The warning is repeated after the heap was this far below its threshold. */
 const WARNING_GAP = 0.05;
-/** Heap of an application's state machine for each byte of its snapshot: without a measurement, and at most. */
+/**
+ * Heap bytes of a custom state machine per byte of its snapshot: the assumption without a measurement, and the upper
+ * bound.
+ */
 const DENSITY = { assumed: 2, max: 16 };
-/** Decoded objects may fill the heap up to this share. Until it is full, they may have the least share in any case. */
+/**
+ * Decoded objects may fill the heap up to the fraction `upTo`. While the heap is not full, they may always use the
+ * fraction `least`.
+ */
 const DECODED = { upTo: 0.6, least: 1 / 32 };
 
 /**
- * The writes under way may take a share of what is free below the mark of a full heap, and the least share of the whole
- * heap. The rest is for the entries of other leaders, and for values that take more heap than they take bytes. From
- * an estimate of `heldFrom`, all writes wait for the next collection.
+ * Writes in flight may use the fraction `share` of the free heap below the full threshold, and at least the fraction
+ * `least` of the whole heap. The rest is for the entries of other leaders, and for values that need more heap than
+ * their encoded size. Once the estimated use reaches `heldFrom`, all writes wait for the next collection.
  */
 const UNDER_WAY = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
@@ -68,14 +81,14 @@ interface NewReplica {
   readonly start: AbortController;
 }
 
-/** What the replicas of the host take of its heap. */
+/** The heap use of this host's replicas. */
 interface Data {
   readonly bytes: number;
-  /** The part of Drumline's own state machines. */
+  /** The part that Drumline's own state machines use. */
   readonly ownBytes: number;
   /** The part of `ownBytes` that is gaps in V8's pages. */
   readonly gapBytes: number;
-  /** Comes on top of `bytes`. */
+  /** Memory outside of the heap, which `bytes` does not include. */
   readonly outsideBytes: number;
   /** Entries for Drumline's own state machines that are not applied yet. */
   readonly comingBytes: number;
@@ -110,7 +123,7 @@ export class HeapMonitor {
   /** The last measurement, with the gaps in pages and without decoded objects. */
   #liveBytes: number;
   #dataBytes = 0;
-  /** The shares of the applications' state machines in it, and their heap for each byte of their snapshots. */
+  /** Each custom state machine's share of that measurement, and their heap use per snapshot byte. */
   readonly #opaqueBytes = new WeakMap<HostedReplica, number>();
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -172,12 +185,12 @@ export class HeapMonitor {
     return undefined;
   }
 
-  /** The budget of write-budget.ts. 0 while the heap seems to be full, until a collection has told. */
+  /** The budget of write-budget.ts. 0 while the heap seems to be full, until a collection has measured it. */
   get writeBytesMax(): number {
     return this.#writeBytesMax;
   }
 
-  /** Entries that have arrived and are not applied yet will take the room that is left. */
+  /** True if the entries that have arrived but are not applied yet will use up the remaining heap. */
   get isSpokenFor(): boolean {
     return this.#isSpokenFor;
   }
@@ -207,7 +220,10 @@ export class HeapMonitor {
 
   // New replicas.
 
-  /** Announces the first start of a replica that gets a copy of its shard. It is given up if the copy does not fit. */
+  /**
+   * Announces the first start of a replica that will receive its shard's data. The replica is abandoned if the data
+   * does not fit.
+   */
   expect(shardId: ShardId, replicaId: ReplicaId): void {
     if (this.#heap === undefined) return;
     const liveBytesBefore = this.#estimate(this.#sum());
@@ -225,7 +241,7 @@ export class HeapMonitor {
     this.#newReplicas.delete(shardId);
   }
 
-  /** Returns true if a replica was given up. The heap is then emptier than its measurement says. */
+  /** Returns true if a replica was abandoned. The heap is then emptier than its measurement says. */
   #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
     return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
@@ -278,7 +294,7 @@ export class HeapMonitor {
     };
   }
 
-  /** Estimates what a replica of the shard takes of a heap; 0 if it takes none, or that is not known. */
+  /** Estimates the heap use of a replica of the shard; 0 if it uses none, or that is not known. */
   bytesOf(shardId: ShardId): number {
     const replica = this.#heap && this.#parts.replicas.get(shardId);
     return replica === undefined ? 0 : (ownBytesOf(replica) ?? this.#opaqueBytesOf(replica));
@@ -290,7 +306,7 @@ export class HeapMonitor {
     this.#lookedMs = nowMs;
     for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
     if (this.#full !== undefined) this.#wasFullMs = nowMs;
-    // Pulses may be lost, so the end is repeated as well.
+    // Pulses may be lost, so the news that the heap is no longer full is repeated, too.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
     this.#review(nowMs, this.#writtenBytes > 0);
@@ -298,14 +314,15 @@ export class HeapMonitor {
 
   /**
    * Sets the budget of writes by the estimate, and asks for a collection if that contradicts the last measurement. V8
-   * collects only when half of the remaining room is used, and never while a process that refuses stays idle.
+   * collects only when half of the remaining heap is used, so it would never collect in a process that is idle because
+   * it refuses writes.
    */
   #review(nowMs: TimeMs, hasWritten: boolean): void {
     this.#tidyCaches();
     this.#checkMemory();
     const isFull = this.#isFull.heap;
     const isNear = isFull || this.#pageBytes() >= HEAP_SHARES.full * this.limitBytes;
-    // Adding up thousands of replicas is not for an idle host.
+    // Summing up thousands of replicas is too expensive for an idle host.
     if (!isNear && !hasWritten && this.#writeBytesMax > 0 && !this.#isSpokenFor) return;
     const data = this.#sum();
     const liveBytes = this.#estimate(data);
@@ -407,21 +424,23 @@ export class HeapMonitor {
     const free = (share: number): number => share * this.limitBytes - liveBytes;
     let bytes = Math.max(0, free(DECODED.upTo), Math.min(DECODED.least * this.limitBytes, free(HEAP_SHARES.full)));
     const boundOf = (cache: DecodedCache): number => Math.min(cache.boundBytes ?? this.limitBytes, this.limitBytes);
-    // What a cache may not use goes to those with higher bounds.
+    // The share that a cache cannot use because of its own limit goes to the caches with higher limits.
     for (const [at, cache] of [...this.#caches].sort((a, b) => boundOf(a) - boundOf(b)).entries()) {
       cache.bytesMax = Math.min(boundOf(cache), bytes / (this.#caches.size - at));
       bytes -= cache.bytesMax;
     }
   }
 
-  /** A copy or an import may need the room of decoded objects before V8 collects again. */
+  /** A snapshot transfer or an import may need the heap that decoded objects occupy before V8 collects again. */
   #tidyCaches(): void {
     const areLarge = this.#cacheBytes() > DECODED.least * this.limitBytes;
     if (areLarge && this.#pageBytes() > DECODED.upTo * this.limitBytes) this.#limitCaches(this.#estimate(this.#sum()));
     for (const cache of this.#caches) cache.tidy();
   }
 
-  /** Divides what is neither the runtime's nor Drumline's among the applications' state machines, by their sizes. */
+  /**
+   * Attributes the heap that neither Node nor Drumline uses to the custom state machines, in proportion to their sizes.
+   */
   #shareOut(liveBytes: number): void {
     const opaque = [...this.#parts.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);
     const size = opaque.reduce((sum, replica) => sum + snapshotSizeOf(replica), 0);
@@ -477,7 +496,10 @@ export class HeapMonitor {
   }
 }
 
-/** The state machine, if its data is in this heap. One that can be lost runs in a worker thread. */
+/**
+ * The state machine, if its data is in this heap. A machine with `lost` runs in a worker thread, which has its own
+ * heap.
+ */
 function userOf({ rsm: { machine, onDisk } }: HostedReplica): HeapUser | undefined {
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }

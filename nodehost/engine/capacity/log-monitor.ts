@@ -52,14 +52,14 @@ export class LogMonitor {
   #heavy: ReadonlySet<HostedReplica> = new Set();
   #overfull: ReadonlySet<HostedReplica> = new Set();
   #isCrowded = false;
-  /** Replicas with entries in the oldest segment at the last look, which have not been asked to compact yet. */
+  /** Replicas with entries in the oldest segment at the last check, which have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
 
   constructor(ports: LogMonitorPorts) {
     this.#ports = ports;
   }
 
-  /** False if no replica has a shortage of the log. */
+  /** False if the log has enough space for every replica. */
   get isShort(): boolean {
     return this.#isCrowded || this.#heavy.size > 0;
   }
@@ -92,7 +92,7 @@ export class LogMonitor {
     return this.#failures.get(replica)?.isFull === true ? pushed(shortages, "snapshotRefused") : shortages;
   }
 
-  /** The error for the writes of a replica that has a shortage of the log. */
+  /** The error for the writes of a replica that is short of log space. */
   errorOf(replica: HostedReplica): OpError {
     const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
     return new OpError(

@@ -1,6 +1,6 @@
 /**
- * Makes the log give its space back: more and more as its disk fills up, and on request. The log of a busy host takes
- * hundreds of MiB, which must not be the reason why a disk is full.
+ * Makes the log return disk space to the file system: increasingly as its disk fills up, and on request. The log of a
+ * busy host takes hundreds of MiB, which must not be the reason why a disk is full.
  */
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
@@ -10,12 +10,15 @@ import type { CanShrink, HasUse } from "../../logdb/types.js";
 import type { HostedReplica } from "./ports.js";
 
 const MIB = 1024 * 1024;
-/** A segment takes at most this share of the room that the log could have. */
+/** A segment takes at most this share of the disk space that is available to the log. */
 const SEGMENT_SHARE = 1 / 16;
 const SEGMENT_BYTES_MIN = MIB;
 /** The length of the segment that is left after a request. */
 const REQUESTED_BYTES = 8 * MIB;
-/** A log of this many short segments has nothing to give: one is written, one is ready, and one is just done. */
+/**
+ * A log of this many short segments cannot shrink further: one is being written, one is preallocated, and one has just
+ * been closed.
+ */
 const SEGMENTS_MIN = 3;
 /** After a round, the pause is this many times its duration, so that snapshots do not keep the host busy. */
 const PAUSE_FACTOR = 2;
@@ -33,7 +36,10 @@ export class LogShrinker {
   #isRunning = false;
   #isOnReserve = false;
   #nextMs = 0;
-  /** The log and its room at the start of the last round. Without a change, the next one would end in the same way. */
+  /**
+   * The log's sequence and available space at the start of the last round. Without a change, the next one would end in
+   * the same way.
+   */
   #last = { sequence: -1, roomBytes: 0 };
   #lastError = "";
 
@@ -41,12 +47,12 @@ export class LogShrinker {
     this.#ports = ports;
   }
 
-  /** The next `check` shrinks a long log, even if the disk has room. */
+  /** The next `check` shrinks a long log, even if the disk has free space. */
   request(): void {
     this.#isRequested = true;
   }
 
-  /** Called after each look at the disk. */
+  /** Called after each poll of the disk. */
   check({ reserve, logRoomBytes }: DiskState): void {
     const { env, logDb } = this.#ports;
     this.#isOnReserve = reserve !== "whole";
@@ -58,7 +64,8 @@ export class LogShrinker {
     const isRequested = this.#isRequested && diskBytes > SEGMENTS_MIN * REQUESTED_BYTES;
     this.#isRequested = false;
     const isTight = diskBytes > logRoomBytes && diskBytes > SEGMENTS_MIN * segmentBytes;
-    // On the reserve even a short log is compacted: only a snapshot frees the room of what was deleted in memory.
+    // While the disk reserve is in use, even a short log is compacted: data that was deleted from an in-memory state
+    // machine frees disk space only with the next snapshot.
     const isShort = isTight || this.#isOnReserve;
     const sequence = logDb.durableSequence();
     const hasChanged = sequence !== this.#last.sequence || logRoomBytes > this.#last.roomBytes + SEGMENT_BYTES_MIN;

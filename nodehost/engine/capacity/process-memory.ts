@@ -10,7 +10,7 @@ const OUTSIDE_SHARE = 0.1;
 
 export class ProcessMemory {
   readonly limitBytes: number;
-  /** At the last `measure`; 0 if the shards have too little part in it. */
+  /** At the last `measure`; 0 if the shards account for too little of it. */
   usedBytes = 0;
   readonly #heap: Heap | undefined;
   #peakOutsideBytes = 0;

@@ -1,8 +1,9 @@
 /**
- * Measures how much longer than usual the proposals of this host take while it copies snapshots. Latency covers every
- * resource that a copy can take from clients: the event loop, the cores, the disk and the network.
+ * Measures how much longer than usual the proposals of this host take while it transfers snapshots. Latency covers
+ * every resource that a transfer can take from clients: the event loop, the cores, the disk and the network.
  *
- * Invariant: the usual latency is learned only while nothing is copied, so that a long repair never becomes the norm.
+ * Invariant: the usual latency is learned only while no snapshot is transferred, so that a long repair never becomes
+ * the norm.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 

@@ -33,13 +33,13 @@ const SNAPSHOT_SETTINGS: readonly SnapshotSetting[] = ["snapshotEntries", "compa
 /** It is also stored, as JSON in the replica's bootstrap record. */
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
-  /** The settings that the user gave with the value of their default. Absent if there are none. */
+  /** The settings that the user has explicitly set to their default value. Absent if there are none. */
   readonly givenDefaults?: readonly SnapshotSetting[];
 };
 
 type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
 
-/** False if the user left the setting out, so that the rules by size may take its place. */
+/** False if the user left the setting out, so that snapshots may be scheduled by the size of the log instead. */
 export function isGiven(config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">, name: SnapshotSetting): boolean {
   return config[name] !== SNAPSHOT_DEFAULTS[name] || config.givenDefaults?.includes(name) === true;
 }

@@ -84,7 +84,7 @@ export class LeaderlessShards {
     return this.#text(status, leaderless, { nowMs, graceMs });
   }
 
-  /** Counts and logs shards that stay without a leader. A quiesced replica has one, so an idle host need not look. */
+  /** Counts and logs shards that stay without a leader. A quiesced replica has one, so an idle host skips the scan. */
   tick(nowMs: TimeMs, replicas: Iterable<Electing>, allQuiesced = false): void {
     if (nowMs - this.#lookMs < LOOK_INTERVAL_MS) return;
     this.#lookMs = nowMs;
@@ -99,7 +99,7 @@ export class LeaderlessShards {
     for (const replica of replicas) {
       const { shardId, replicaId, raft } = replica;
       const isLong = raft.leaderId === 0 && replica.working && leaderlessMs(replica, nowMs) >= LONG_MS;
-      // Masters without a leader cost no application its shards.
+      // The masters' own shard is not counted: application shards keep serving while it has no leader.
       if (isLong && shardId !== MASTER_SHARD) count += 1;
       if (!isLong || replica.hold !== "") {
         if (this.#loggedMs.size > 0) this.#loggedMs.delete(shardId);

@@ -65,7 +65,7 @@ export interface StoppedShard {
   readonly snapshots: SnapshotStore;
   /** Resolves when the update is durable. */
   append(update: LogUpdate): Promise<void>;
-  /** Removes all data of a replica for good. */
+  /** Removes all data of a replica permanently. */
   remove(replicaId: ReplicaId): Promise<void>;
 }
 

@@ -1,7 +1,7 @@
 /**
  * Limits how fast a host sends, receives or restores snapshots, so that a replica that catches up does not take disk,
- * network and processor time from the shards that serve requests. Invariant: over any period that begins idle, the
- * bytes that pass exceed the rate by at most one chunk.
+ * network and CPU time from the shards that serve requests. Invariant: over any period that begins idle, the bytes that
+ * pass exceed the rate by at most one chunk.
  */
 import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -9,7 +9,7 @@ import type { ClientDelay } from "./client-delay.js";
 
 /** Pause after a whole chunk, as a multiple of the delay of clients. */
 const DELAY_REST = 4;
-/** Delayed clients slow a copy down by this factor at most, because a shard that lacks a replica is at risk. */
+/** Delayed clients slow a transfer down by this factor at most, because a shard that lacks a replica is at risk. */
 const SLOWDOWN_MAX = 8;
 
 /**
@@ -37,7 +37,7 @@ export class RateLimit {
     this.#bytesPerSecond = bytesPerSecond > 0 ? bytesPerSecond : this.#configured;
   }
 
-  /** Resolves when `bytes` more may pass, in the order of the calls; undefined if they may pass at once. */
+  /** Resolves when `bytes` more may pass, in the order of the calls; undefined if they may pass immediately. */
   take(bytes: number): Promise<void> | undefined {
     const nowMs = this.#env.now();
     const startMs = Math.max(nowMs, this.#freeAtMs);

@@ -1,7 +1,7 @@
 /**
  * Measures the latency of one replica's requests with samples: it follows one proposal and one ReadIndex batch at a
  * time, from the turn that accepts them to their answer. This costs two comparisons per answer, and nothing while there
- * are not requests. The histograms cover the whole host.
+ * are no requests. The histograms cover the whole host.
  *
  * Requests are answered in order, so the answer to a later one means that the sample was dropped or lost.
  */

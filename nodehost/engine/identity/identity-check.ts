@@ -46,7 +46,7 @@ export interface Newcomer {
  * - again: the replica's data is here. It waits until every member has answered or could not be reached, for an
  *   election timeout at most. If a peer knows that this directory is an old copy, it refuses the connection in that
  *   time, and then the whole directory is refused (Engine.refuseDirectory).
- * - free: the replica takes part at once. The other members only learn its data directory.
+ * - free: the replica takes part immediately. The other members only learn its data directory.
  */
 export type IntroductionKind = "unproven" | "again" | "free";
 

@@ -27,7 +27,9 @@ export interface WatchedReplica extends ReplicaKey {
 
 /** One period in which a replica is quiesced. */
 export interface Rest {
-  /** The hosts whose rows contain the replica, and the targets without which its shard quiesced. */
+  /**
+   * The hosts whose rows contain the replica, and the targets of the members that were silent when its shard quiesced.
+   */
   hosts: readonly KnownHost[];
   links: readonly Link[];
   /** Time at which packing.ts first saw the replica quiesced. */

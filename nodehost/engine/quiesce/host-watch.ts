@@ -38,7 +38,8 @@ interface Wake {
  * quiesced shards:
  * - silence: nothing arrived from a host for an election timeout. Shards that it leads hold an election; shards led
  *   here send heartbeats.
- * - restart: a host has a new incarnation, or another host has taken its place. Same effect as silence, but at once.
+ * - restart: a host has a new incarnation, or another host has taken its place. Same effect as silence, but without the
+ *   wait.
  * - difference: the digest does not match the receiver's quiesced shards. The two hosts exchange the rows that differ,
  *   and only those shards wake.
  * - return: a host is back, and shards here quiesced without it.
@@ -173,7 +174,7 @@ export class HostWatch {
     watched.rest = rest;
     if (raft.role !== "leader") {
       const host = this.#hostOf(replica, leaderId);
-      // If the leader's host cannot be monitored, wake at once.
+      // If the leader's host cannot be monitored, wake the replica immediately.
       if (host === undefined || host.silent) this.#wake(replica, host !== undefined);
       if (host === undefined) return;
       host.followed.add({ shardId, term, leaderId, memberId: replicaId }, replica, 0);
@@ -317,7 +318,7 @@ export class HostWatch {
    * be flushed.
    */
   settlePulses(nowMs: TimeMs): boolean {
-    // Most turns have none, and emptying a Set makes a new table.
+    // Most turns have no pulses, and clearing a Set allocates a new table.
     if (this.#received.length === 0 && this.#strangers.size === 0) return false;
     this.#answered = false;
     for (const hostId of this.#strangers) this.#send(hostId, UNWATCHED);

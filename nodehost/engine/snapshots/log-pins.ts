@@ -2,19 +2,19 @@
  * Keeps the entries that the receivers of snapshots need afterwards. Without them a receiver would need another
  * snapshot, and a shard under steady writes might never be repaired.
  *
- * Invariant: the log is kept for a receiver while its snapshot is sent, and then while it gains on the log, until it
- * has caught up. The owner calls `clear` before such a log would refuse a write.
+ * Invariant: the log is kept for a receiver while its snapshot is sent, and afterwards as long as its lag shrinks,
+ * until it has caught up. The owner calls `clear` before the retained entries would make the log refuse a write.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftStatus } from "../../raft/types.js";
 
-/** The time in which the receiver of a snapshot must gain on the log, in election timeouts. */
+/** The time in which the receiver of a snapshot must reduce its lag, in election timeouts. */
 const GAIN_TIMEOUTS = 20;
 
 interface Pin {
   /** The receiver has or gets all entries up to this one. */
   index: Index;
-  /** The time at which it must have gained; Infinity while its snapshot is sent. */
+  /** The deadline for reducing its lag; Infinity while its snapshot is sent. */
   untilMs: TimeMs;
   /** The number of entries that it lacked when that time was set. */
   gap: number;
@@ -26,7 +26,7 @@ export interface PinOwner {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
   electionTimeoutMs(): number;
-  /** A receiver has lost its entries, so it will need another snapshot. */
+  /** The entries that a receiver needs are no longer retained, so it will need another snapshot. */
   onBehind(to: ReplicaId, why: string): void;
 }
 
@@ -69,8 +69,8 @@ export class LogPins {
   }
 
   /**
-   * Forgets the receivers that have caught up: they got, within an election timeout, what the log had at its beginning
-   * (Raft thesis, 4.2.1). Call it as the log grows.
+   * Forgets the receivers that have caught up: within one election timeout, they received all entries that the log had
+   * at the start of that time (Raft thesis, 4.2.1). Call it as the log grows.
    */
   review(): void {
     if (this.#pins.size === 0) return;
@@ -84,7 +84,7 @@ export class LogPins {
     }
   }
 
-  /** Limits a compaction to `compactTo`. */
+  /** Lowers `compactTo`, so that the entries which receivers still need stay in the log. */
   bound(compactTo: Index): Index {
     if (this.#pins.size === 0) return compactTo;
     const { last, peers } = this.#owner.status();

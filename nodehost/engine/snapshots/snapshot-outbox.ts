@@ -19,7 +19,7 @@ import type { ReplicaPorts } from "../common/ports.js";
 import { isBusy } from "../common/send-slots.js";
 import { LogPins } from "./log-pins.js";
 
-/** Longest pause after a receiver had no room, in election timeouts. It also delays the receiver's recovery. */
+/** Longest pause after a receiver had no disk space, in election timeouts. It also delays the receiver's recovery. */
 const NO_ROOM_TIMEOUTS_MAX = 8;
 
 /** The part of a replica that its snapshots need. */
@@ -39,7 +39,7 @@ interface Sending {
   readonly meter: CopyMeter;
 }
 
-/** The receiver had no room for the last snapshots, or the state machine is damaged. */
+/** The receiver had no disk space for the last snapshots, or the state machine is damaged. */
 interface Backoff {
   readonly timeouts: number;
   readonly untilMs: TimeMs;
@@ -92,8 +92,8 @@ export class SnapshotOutbox {
   }
 
   /**
-   * Sends a snapshot, `newest` or a newer one, unless the receiver is already getting one or lately had no room for
-   * one. Reports to the core how the stream ended.
+   * Sends a snapshot, `newest` or a newer one, unless the receiver is already getting one or recently had no disk space
+   * for one. Reports to the core how the stream ended.
    */
   send(request: SnapshotRequest, newest: SnapshotMeta | undefined): void {
     const { to } = request;
@@ -210,7 +210,7 @@ export class SnapshotOutbox {
 export class CopyMeter {
   readonly #now: Env["now"];
   #sentBytes = 0;
-  /** A transfer that broke off goes on from this position. */
+  /** An interrupted transfer resumes from this position. */
   #firstByte = 0;
   #beganMs: TimeMs;
 

@@ -45,9 +45,12 @@ export class Snapshotter {
   #markEnqueuedBytes = 0;
   /** The `REPLAY_BYTES` at which the log is next compared with the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
-  /** Set when the log is first read. A reader's lag is a number of entries, so the rules by size then stay off. */
+  /**
+   * Set when the log is first read. A reader's lag is a number of entries, so snapshots and compaction then ignore the
+   * log's size in bytes.
+   */
   hasLogReader = false;
-  /** Index of the last snapshot of a leader for which the disk had no room. */
+  /** Index of the last snapshot of a leader for which the disk had no space. */
   refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
   #syncTimer: TimerHandle | undefined;
@@ -103,7 +106,8 @@ export class Snapshotter {
 
   /**
    * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2). An
-   * entry may have many commands or a large one, so `snapshotEntries` does not bound that. A value of the user stands alone.
+   * entry may have many commands or a large one, so `snapshotEntries` does not bound that. If the user has set
+   * `snapshotEntries`, only that setting applies.
    */
   #isLogLong(): boolean {
     const bytes = this.#replayBytes;
@@ -112,7 +116,7 @@ export class Snapshotter {
     // With jitter, so that shards which grow alike do not take their snapshots together.
     const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax;
-    // A snapshot that fails is not tried again at once.
+    // A snapshot that fails is not retried immediately.
     this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
     return isLong;
   }
@@ -121,7 +125,7 @@ export class Snapshotter {
     return this.#replica.rsm.machine ?? {};
   }
 
-  /** 0 for the machines of applications. */
+  /** 0 for custom state machines. */
   get #replayBytes(): number {
     return this.#machine[REPLAY_BYTES]?.() ?? 0;
   }
@@ -130,7 +134,7 @@ export class Snapshotter {
     return Math.max(LIMITS.snapshotLogBytesMin, this.#machine[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
   }
 
-  /** Begins to count the log anew. Returns the mean `REPLAY_BYTES` of an entry since the last call. */
+  /** Restarts the count of log bytes. Returns the mean `REPLAY_BYTES` of an entry since the last call. */
   #mark(): number {
     const [bytes, index] = [this.#replayBytes, this.#replica.rsm.applied];
     const entryBytes = (bytes - this.#markBytes) / Math.max(1, index - this.#markIndex);
@@ -290,7 +294,7 @@ export class Snapshotter {
     const { env, latency } = this.#ports;
     const beganMs = env.now();
     const { rsm, shardId, replicaId } = this.#replica;
-    // Masters plan with the space of two snapshots, so the older one goes before a third is written.
+    // The masters budget disk space for two snapshots, so the older one is deleted before a third is written.
     const newest = this.#newest;
     if (newest !== undefined && !again && newest.sizeBytes > LIMITS.snapshotSmallBytesMax)
       await this.#prune(newest, 1, false);
@@ -364,7 +368,9 @@ export class Snapshotter {
     return this.#outbox;
   }
 
-  /** Limits a compaction for the receivers of snapshots. */
+  /**
+   * Lowers the compaction index, so that followers still find the entries after the snapshot that they are receiving.
+   */
   #bound(compactTo: Index): Index {
     return this.#outbox === undefined ? compactTo : this.#outbox.pins.bound(compactTo);
   }
