@@ -1,6 +1,6 @@
 /**
- * Reads the data of the replicas that have started unchecked after a crash (nodehost/lmdb/use-mark.ts). It takes the place
- * of a check before their start, so it runs even if the periodic check (data-check.ts) is off.
+ * Checks the data of the replicas that have started unchecked after a crash (nodehost/lmdb/use-mark.ts). This replaces
+ * a check before their start, so it runs even if the periodic check (data-check.ts) is off.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { Replica } from "../engine/index.js";
@@ -25,7 +25,7 @@ export class CrashCheck {
     if (this.#needsCheck(replica) && this.#due.add(replica).size === 1) void this.#run();
   }
 
-  /** Closing the reader ends the reading in progress. */
+  /** A check in progress ends only when the reader is closed, too. */
   close(): void {
     this.#isClosed = true;
     for (const retry of this.#retries) retry.cancel();

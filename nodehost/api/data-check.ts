@@ -1,9 +1,10 @@
 /**
- * The background check: once per interval, the host reads the data of all its replicas (data-reader.ts), in the order of
- * their shards. So damage is found while the other replicas are sound, and not by the copy of the next repair.
+ * The background check: once per interval, the host reads the data of all its replicas (data-reader.ts), in the order
+ * of their shards. So damage is found while the other replicas are healthy, and not only when the next repair transfers
+ * the data.
  *
- * Invariant: a restart loses neither the place in a round, nor which replicas are suspect. That needs the wall clock. A
- * wrong one makes a round early, or late by at most one interval.
+ * Invariant: a restart loses neither the position in a round, nor which replicas are suspect. That needs the wall
+ * clock. A wrong wall clock makes a round early, or late by at most one interval.
  */
 import { type Env, type Gauge, pause } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -13,10 +14,13 @@ import { type CheckProgress, NEVER_CHECKED, readCheckProgress, writeCheckProgres
 import type { Engine, Replica } from "../engine/index.js";
 import type { DataReader } from "./data-reader.js";
 
-/** After a start, the host first starts its replicas and catches up. A suspect that is read again waits as long. */
+/**
+ * The check waits this long after a start, so that the host can first start its replicas and catch up. It waits as long
+ * before it reads a suspect replica again.
+ */
 const SETTLE_MS = 10 * 60_000;
 const POLL_MS = 10_000;
-/** The least time between two writes of the place in a round. */
+/** Minimum time between two writes of the position in a round. */
 const STORE_MS = 5_000;
 
 export interface DataCheckParts {
@@ -34,7 +38,7 @@ export class DataCheck {
   readonly #stopped = new AbortController();
   readonly #running: Promise<void>;
   #progress: Omit<CheckProgress, "suspects"> = NEVER_CHECKED;
-  /** Shards that were found damaged or could not be read, with the time of their next reading. */
+  /** Shards that were found damaged or could not be read, with the time of their next check. */
   readonly #suspects = new Map<ShardId, TimeMs>();
   /** What the file holds, as JSON. */
   #stored = "";
@@ -53,7 +57,7 @@ export class DataCheck {
     this.#running = parts.intervalMs === 0 ? Promise.resolve() : this.#run();
   }
 
-  /** Close the reader at the same time, because this waits for its reading. */
+  /** Close the reader at the same time, because this waits for the check in progress. */
   async close(): Promise<void> {
     this.#stopped.abort();
     await this.#running;

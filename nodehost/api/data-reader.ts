@@ -1,6 +1,6 @@
 /**
- * Reads the data of a replica against its checksums: the newest snapshot, and the store of a machine of Drumline on
- * disk. The background check (data-check.ts) and scrubs use it. It runs no code of the application.
+ * Verifies the checksums of a replica's data: its newest snapshot and, for Drumline's own on-disk state machines, their
+ * store. The background check (data-check.ts) and scrubs use it. It runs no code of the application.
  *
  * Invariant: a host reads one replica at a time.
  */
@@ -14,7 +14,7 @@ import type { Replica } from "../engine/index.js";
 import { isDamage, type SnapshotStore } from "../rsm/index.js";
 
 export interface DataVerdict {
-  /** `unread`: the check could not run to its end, so the data may be sound. */
+  /** `unread`: the check could not run to its end, so the data may be intact. */
   readonly kind: "reading" | "sound" | "damaged" | "unread";
   /** Empty unless it is damaged or unread. */
   readonly problem: string;
@@ -35,7 +35,7 @@ export class DataReader {
   readonly #damagedSnapshots: Counter;
   readonly #failures: Counter;
   readonly #closed = new AbortController();
-  /** The last reading for a scrub, by the index of its mark. */
+  /** The last check that a scrub requested, with the index of the scrub's mark. */
   readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataVerdict }>();
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -51,14 +51,17 @@ export class DataReader {
     this.#failures = metrics.counter("drumline_data_check_failures_total", "Checks of replicas that could not finish");
   }
 
-  /** Never rejects. Damage is also told to the replica, which then gets repaired. */
+  /** Never rejects. Damage is also reported to the replica, which then gets repaired. */
   read(replica: Replica): Promise<DataVerdict> {
     const verdict = this.#queue.then(() => this.#read(replica));
     this.#queue = verdict;
     return verdict;
   }
 
-  /** For the polls of a scrub. Reads the replica once for each mark, so that only who may append a mark causes that load. */
+  /**
+   * Answers the polls of a scrub. The replica is read once per mark, so that only callers who may append a mark can
+   * cause that load.
+   */
   poll(replica: Replica, index: Index): DataVerdict {
     const { rsm } = replica;
     if (rsm.damage !== undefined) return { kind: "damaged", problem: rsm.damage.what };

@@ -1,4 +1,6 @@
-/** Exports snapshots of running replicas, at once or from a pinned state. exported.ts describes the format. */
+/**
+ * Exports snapshots of running replicas, of their current state or of a pinned one. exported.ts describes the format.
+ */
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
@@ -72,7 +74,7 @@ async function exportSnapshot(
   }
 }
 
-/** Yields an export of the present state, or of the one that `open` gives. */
+/** Yields an export of the current state, or of the one that `open` gives. */
 export async function* streamExport(
   parts: Parts,
   replica: Replica,

@@ -1,10 +1,10 @@
 /**
  * The time of a host in milliseconds since 1970. Masters tell all hosts the same time (master/detect), so hosts agree
  * even if the clocks of their machines do not. Without masters it is the clock of the machine at the start of the host,
- * continued by its steady clock: later steps of the machine's clock do not matter.
+ * advanced by its monotonic clock: later steps of the machine's clock do not matter.
  *
- * Invariant: in a deployment of several machines, no timeout makes that clock the time of a shard. While the masters
- * tell no time, a shard takes it from the machines of its voters.
+ * Invariant: in a deployment of several machines, one machine's clock never becomes a shard's time, not even after a
+ * timeout. While the masters provide no time, a shard derives it from the clocks of its voters' machines.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -19,7 +19,7 @@ import type { HelloClock } from "../transport/index.js";
 const SAMPLES = 8;
 /** A warning is logged if the machine's clock differs from the agreed time by more than this. */
 const DIFFERENCE_MS = 1_000;
-/** Shards wait this long for the time of the masters, which rests on more clocks than that of their voters. */
+/** Shards wait this long for the time of the masters, which is based on more clocks than their voters have. */
 const WAIT_MAX_MS = 5_000;
 
 interface Sample {
@@ -27,7 +27,7 @@ interface Sample {
   readonly roundTripMs: number;
 }
 
-/** What a host with masters needs to do without their time. */
+/** What a host needs in order to derive a time while its masters provide none. */
 export interface Fallback {
   readonly host: Placed & { readonly raftAddress: string };
   readonly peers: PeerClocks;
@@ -51,7 +51,7 @@ export class HostClock {
   #offsetMs: number;
   readonly #settlesMs: number;
   readonly #fallback: Fallback | undefined;
-  /** The time of this host is that of its shards. */
+  /** True if the shards may use this host's time as it is. */
   #isTrusted: boolean;
 
   /** `fallback` is undefined for a host without masters. */
@@ -89,7 +89,7 @@ export class HostClock {
     return this.#fallback && { timeMs: Math.max(0, this.now()), machine: machineOf(this.#fallback.host) };
   }
 
-  /** For each call of an object, so it counts the voters' clocks again only after a change. */
+  /** Runs for each call of an object, so it compares the voters' clocks again only after a change. */
   ofReplica(shardId: ShardId): ReplicaTime {
     const fallback = this.#fallback;
     let counted: { readonly membership: Membership; readonly changes: number } | undefined;

@@ -64,8 +64,8 @@ export interface MasterClientHost {
    */
   setSnapshotRate?(bytesPerSecond: number): void;
   /**
-   * Tells the host the feature level in force. From level 3 on, it refuses older hosts for good, and its objects use
-   * what that level allows. Resolves when the host has stored the level; never rejects.
+   * Tells the host the deployment's current feature level. From level 3 on, it refuses older hosts permanently, and its
+   * objects use what that level allows. Resolves when the host has stored the level; never rejects.
    */
   learnFeatureLevel?(level: number): Promise<void>;
 }

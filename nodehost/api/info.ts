@@ -142,7 +142,7 @@ export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { ta
 
 /**
  * The silent peers for a report to the masters. They include those that have missed an election timeout, so that the
- * masters can add up short absences. A stall of this process is no evidence against a peer.
+ * masters can add up short outages. A stall of this process is no evidence against a peer.
  */
 export function missedPeers(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {

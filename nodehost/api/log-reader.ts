@@ -2,8 +2,8 @@
  * Reads the log of one replica, for auditing and for feeding other systems.
  *
  * Invariants: it only returns committed and durable entries; it belongs to one start of the replica. It turns off the
- * snapshots by size, but does not keep entries from being compacted: a reader that falls behind gets
- * DL_ERR_OUT_OF_RANGE.
+ * snapshots that the log's size in bytes would trigger, but does not keep entries from being compacted: a reader that
+ * falls behind gets DL_ERR_OUT_OF_RANGE.
  */
 
 import type { Env } from "../../shared/env/env.js";

@@ -135,7 +135,9 @@ export class Readiness {
     this.#onReady();
   }
 
-  /** False if the replica was deleted, removed from its shard, replaced by another one, or stopped by an order. */
+  /**
+   * False if the replica was deleted, removed from its shard, replaced by another one, or stopped by an admin request.
+   */
   #shouldRun(pending: Pending, replica: Replica | undefined): boolean {
     const { logDb, engine } = this.#options;
     const stored = logDb.state(pending);

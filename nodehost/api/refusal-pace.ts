@@ -1,7 +1,7 @@
 /**
- * A refused request ends at once, so a loop that awaits it and tries again would run in microtasks for ever. The host
- * would never get the turn of the event loop in which the reason can end. So after a few refusals, the others
- * are told in the next turn.
+ * A refused request ends immediately, so a loop that awaits it and tries again would run in microtasks for ever. The
+ * host would never get the turn of the event loop in which the reason can end. So after a few refusals, further ones
+ * are delivered in the next turn.
  */
 import type { Timers } from "../../shared/env/env.js";
 

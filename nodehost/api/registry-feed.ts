@@ -15,8 +15,8 @@ import type { LeaderUpdate } from "../engine/index.js";
 type ReadPage = (afterShardId: ShardId) => Promise<RegistryView>;
 
 /**
- * Up to this many older updates in a row come from a master that is late. If there are more, the masters were restored
- * from a backup, and the older revision is valid.
+ * Up to this many consecutive updates with an older revision are ignored, as they may come from a lagging master. If
+ * there are more, the masters were restored from a backup, and the older revision is valid.
  */
 const OLDER_MAX = 5;
 

@@ -15,7 +15,7 @@ import { type Engine, type Replica, RequestState } from "../engine/index.js";
 
 /** Periods per timeout. A session expires up to one period late. */
 const PERIODS = 8;
-/** Sessions that a host closes at a time, so that expiry leaves room for the proposals of clients. */
+/** Sessions that a host closes at a time, so that expiry leaves capacity for the proposals of clients. */
 const BATCH_MAX = 64;
 const NO_COMMAND = new Uint8Array(0);
 

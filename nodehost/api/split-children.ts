@@ -60,7 +60,7 @@ export async function storeChildren(parts: Parts, objects: SplitObjects, order: 
     for await (const chunk of new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`).payload()) {
       const now = objects.splitOf(shardId);
       if (now?.splitId !== splitId || now.phase === "open") throw new OpError("DL_ERR_CANCELED", "the split has ended");
-      // The stream uses its buffer again, while a child may still hold the chunk.
+      // Copy the chunk: the stream reuses its buffer, while a child may still hold the chunk.
       yield new Uint8Array(chunk);
     }
   }
@@ -79,7 +79,7 @@ export async function storeChildren(parts: Parts, objects: SplitObjects, order: 
 async function land({ parts, order, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
   const { shardId, replicaId, membership } = child;
   const name = `shard ${shardId} replica ${replicaId}`;
-  // As for every first start: a replica that has been here may have voted.
+  // Like every first start, this must not reuse the id of a removed replica, which may have voted.
   if (parts.logDb.isRemoved({ shardId, replicaId })) throw new OpError("DL_ERR_REPLICA_REMOVED", name);
   const { incomplete } = parts.logDb.recovery();
   if (incomplete !== undefined) throw new OpError("DL_ERR_DATA_LOST", `${name} may have been here: ${incomplete}`);
@@ -123,7 +123,9 @@ export async function writeBehind(chunks: Chunks, sink: SnapshotSink): Promise<v
   }
 }
 
-/** Gives each chunk to all readers, and takes the next one when all have asked for it. One failure ends all. */
+/**
+ * Gives each chunk to all readers, and takes the next one when all have asked for it. If one reader fails, all fail.
+ */
 class SharedChunks {
   readonly #source: AsyncIterator<Uint8Array>;
   readonly #readers: number;

@@ -7,7 +7,7 @@
  *   of the same replica, whose state only moves forward.
  * - A reader does not mistake stale state for current: a replica that has not heard from a leader for an election
  *   timeout ends its watches. So does one that hears its leader and cannot follow it. Heartbeats do not tell how far a
- *   replica is behind, so a replica whose state stands still in an active shard is checked with a linearizable read.
+ *   replica is behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
  * - A watch keeps no large answer. So the answers do not pass through a generator, which keeps its variables while it
  *   waits.
  */
@@ -29,8 +29,8 @@ import { type Calls, completed } from "./calls.js";
 /** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
 const LOOK_MS = 100;
 /**
- * Time limit of the read that checks a replica, in election timeouts. It is long, because a healthy replica also applies
- * nothing while its machine is saved. A full disk fails the read at once.
+ * Time limit of the read that checks a replica, in election timeouts. It is long, because a healthy replica also
+ * applies nothing while its machine is saved. A full disk fails the read immediately.
  */
 const CHECK_TIMEOUTS = 10;
 /**
@@ -47,7 +47,7 @@ const COSTLY_MS = 0.5;
 const WASTE_PAUSE = { perWatch: 9, max: 50 };
 /** A process that was frozen during a query must not silence its watch for minutes. */
 const COST_PAUSE_MAX_MS = 10_000;
-/** Of a longer answer a watch only remembers a hash. */
+/** For an answer that is longer than this, a watch remembers only a hash. */
 const KEPT_LENGTH_MAX = 1024;
 
 /** Options of a watch. `timeoutMs` limits the time until the first value. */
@@ -129,7 +129,7 @@ interface Watched {
   readonly queue: ShardQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
-  /** Applied index at the last look, and the time since which nothing shows that the replica follows its shard. */
+  /** The applied index at the last poll, and the last time at which the replica was known to keep up with its shard. */
   applied: Index;
   stillMs: TimeMs;
   isChecking: boolean;
@@ -252,14 +252,16 @@ export class StateWatches {
       : reader.ifNew(found);
     if (found === UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
-    // The host could hear nobody meanwhile. If that ended the watch, its client would take the query from host to host.
+    // The query blocked the host, which could receive no messages meanwhile. If that ended the watch, its client would
+    // retry the query on one host after the other, and block each.
     if (reader.costMs > LOOK_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
 
   #pause(reader: Reader): Promise<void> {
     const { costMs, result } = reader;
-    // A query that blocks the host for long cannot be sliced. Without a pause, it would silence the host again and again.
+    // A query that blocks the host for long cannot be sliced. Without a pause, it would make the host miss its
+    // heartbeats again and again.
     const isPaced = result !== "skipped" && costMs > (result === "same" ? PAUSE_MS : LOOK_MS);
     const factor = isPaced ? Math.min(WASTE_PAUSE.perWatch * (this.#pacedCount + 1), WASTE_PAUSE.max) : 0;
     const paused = reader.pause(
@@ -337,8 +339,8 @@ export class StateWatches {
 }
 
 /**
- * How long the state of a replica may stand still before it is checked. A check keeps the shard awake, so the checks of
- * all members together leave a gap in which it can quiesce. The readers of a shard's only copy have nowhere else to go.
+ * How long a replica may apply nothing before it is checked. A check keeps the shard awake, so the checks of all
+ * members together leave a gap in which it can quiesce. The readers of a shard's only copy have nowhere else to go.
  */
 function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
   const copies = raft.membership.voters.size + raft.membership.nonVotings.size;

@@ -14,7 +14,7 @@ import { writeDurably } from "../datadir/host-dir.js";
 /** An upload that was idle for this long is removed when the next one begins. */
 const IDLE_MS_MAX = 24 * 3_600_000;
 
-/** What masters name as the directory of a restore whose export was uploaded. */
+/** The placeholder that a restore request has instead of a directory, if its export was uploaded to this host. */
 export function uploadedPath(shardId: ShardId): string {
   return `/(uploaded)/shard-${shardId}`;
 }
