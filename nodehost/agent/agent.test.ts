@@ -148,7 +148,7 @@ test("a shorter report interval applies at once", async () => {
   await agent.stop();
 });
 
-test("both ends of a copy report its end at once, and do not report more often before", async () => {
+test("sender and receiver report the end of a snapshot transfer immediately, and send no extra reports before it", async () => {
   const row = {
     shardId: 1,
     fault: "",

@@ -31,7 +31,7 @@ const STARTING_MS = 200;
 /**
  * The polling interval for snapshot transfers that this host sends or receives, and the most transfers that it polls.
  */
-const COPIES = { lookMs: 100, max: 16 };
+const TRANSFERS = { pollMs: 100, max: 16 };
 /**
  * A report visits every replica. A host with many replicas therefore pauses between early reports, or a stream of requests
  * would keep it busy with reporting. For example, it pauses for 120 ms with 3,000 replicas.
@@ -44,13 +44,13 @@ export class MasterAgent {
   #sequence = 0;
   #stopping = false;
   #reporting = false;
-  #again = false;
-  #lost = false;
+  #isReportPending = false;
+  #areMastersLost = false;
   #isStarted = false;
   /** Time of the last report that was sent ahead of schedule. */
   #pokedMs = Number.NEGATIVE_INFINITY;
   #soon: TimerHandle | undefined;
-  #copies: TimerHandle | undefined;
+  #transferPoll: TimerHandle | undefined;
   #pause: TimerHandle | undefined;
   #replicas = 0;
 
@@ -83,7 +83,7 @@ export class MasterAgent {
     this.#timer?.cancel();
     this.#pause?.cancel();
     this.#soon?.cancel();
-    this.#copies?.cancel();
+    this.#transferPoll?.cancel();
     const timeoutMs = Math.min(1_000, this.#options.reportIntervalMs);
     try {
       await this.#options.client.sendNodeHostInfo(this.#options.url, await this.#info(), { timeoutMs });
@@ -108,7 +108,7 @@ export class MasterAgent {
   #report(): void {
     if (this.#stopping) return;
     if (this.#reporting) {
-      this.#again = true;
+      this.#isReportPending = true;
       return;
     }
     this.#reporting = true;
@@ -124,8 +124,8 @@ export class MasterAgent {
 
   #allowNextReport(): void {
     this.#reporting = false;
-    if (!this.#again) return;
-    this.#again = false;
+    if (!this.#isReportPending) return;
+    this.#isReportPending = false;
     this.#report();
   }
 
@@ -136,17 +136,17 @@ export class MasterAgent {
       this.#replicas = info.clusterInfo.length;
       await client.sendNodeHostInfo(url, info, { timeoutMs: reportIntervalMs });
       this.#options.onAnswered?.();
-      this.#followStart(info);
-      this.#followCopies(info);
-      if (this.#lost) env.logger.info({}, "masters answer again");
-      this.#lost = false;
+      this.#reportAgainIfStarting(info);
+      this.#watchTransfers(info);
+      if (this.#areMastersLost) env.logger.info({}, "masters answer again");
+      this.#areMastersLost = false;
     } catch (error) {
       // The first report may be sent while the bus is still connecting, which needs no warning.
       const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
       const isSuperseded = isOpError(error) && error.code === "DL_ERR_CANCELED";
-      if (!this.#lost && !isEarly && !isSuperseded) {
+      if (!this.#areMastersLost && !isEarly && !isSuperseded) {
         env.logger.warn({ error: errorText(error) }, "no master answers; still serving, and retrying");
-        this.#lost = true;
+        this.#areMastersLost = true;
       }
     }
     this.#handle();
@@ -156,7 +156,7 @@ export class MasterAgent {
    * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
    * connecting to a new peer. No request of the masters triggers a report when these happen.
    */
-  #followStart({ clusterInfo, contacts = [] }: NodeHostInfo): void {
+  #reportAgainIfStarting({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;
     const lacksLeader = ({ fault, leaderId, pending, isLeader }: ClusterInfo): boolean =>
       fault === "" && (leaderId === 0 || (isLeader && pending));
@@ -170,18 +170,19 @@ export class MasterAgent {
    * The masters take the next step of a repair, and start the next snapshot transfer, only when sender and receiver
    * have both reported the end of a transfer. No request triggers a report at that moment, so the agent polls for it.
    */
-  #followCopies({ clusterInfo }: NodeHostInfo): void {
+  #watchTransfers({ clusterInfo }: NodeHostInfo): void {
     const { env, rowOf, reportIntervalMs } = this.#options;
-    const isCopying = (row: ClusterInfo | undefined): boolean => row !== undefined && hasCopy(row, reportIntervalMs);
+    const isTransferring = (row: ClusterInfo | undefined): boolean =>
+      row !== undefined && hasTransfer(row, reportIntervalMs);
     const shardIds = clusterInfo
-      .filter(isCopying)
-      .slice(0, COPIES.max)
+      .filter(isTransferring)
+      .slice(0, TRANSFERS.max)
       .map(({ shardId }) => shardId);
-    this.#copies?.cancel();
+    this.#transferPoll?.cancel();
     if (this.#stopping || rowOf === undefined || shardIds.length === 0) return;
-    this.#copies = env.timers.every(COPIES.lookMs, () => {
-      if (shardIds.every((shardId) => isCopying(rowOf(shardId)))) return;
-      this.#copies?.cancel();
+    this.#transferPoll = env.timers.every(TRANSFERS.pollMs, () => {
+      if (shardIds.every((shardId) => isTransferring(rowOf(shardId)))) return;
+      this.#transferPoll?.cancel();
       this.#report();
     });
   }
@@ -205,7 +206,7 @@ export class MasterAgent {
  * True if the replica waits for its first data, or is the leader of a non-voting member that responds and is still
  * catching up.
  */
-function hasCopy(row: ClusterInfo, heardMs: number): boolean {
+function hasTransfer(row: ClusterInfo, heardMs: number): boolean {
   if (row.pending) return row.fault === "";
   return row.progress.some(
     (member) =>

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { Files } from "../../shared/files/port.js";
 import { FullestDisk } from "./fullest-disk.js";
 
-test("a report of the log's disk also has the disk of the data, to which copies go", async () => {
+test("a report about the log's disk also includes the data disk, which stores received snapshots", async () => {
   const [small, large] = [
     { freeBytes: 1, sizeBytes: 10 },
     { freeBytes: 500, sizeBytes: 1_000 },

@@ -32,7 +32,7 @@ function rig() {
   return { meter, now, proposals, step };
 }
 
-test("a lasting change shows after some seconds, a single slow moment hardly at all", () => {
+test("a lasting change of latency shows after some seconds, and a single spike hardly at all", () => {
   const { meter, step } = rig();
   step(20, { writes: 10, eachMs: 4, cpuMs: 100 });
   assert.deepEqual(meter.effort(), { diskWriteMs: 4, loopDelayMs: 0, cpuPercent: 18, writeMicros: 0 });
@@ -69,7 +69,7 @@ test("writes per second: of shards led here, from the second report of each, ave
   assert.equal(rate(2_000, 900, 5_000), 0, "led again");
 });
 
-test("the time of a write is an average over some seconds, and unknown after a minute without writes", () => {
+test("the latency of writes is an average over some seconds, and unknown after a minute without writes", () => {
   const { meter, proposals, step } = rig();
   for (let i = 0; i < 5; i++) {
     proposals.count += 10;

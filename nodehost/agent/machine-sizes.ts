@@ -6,7 +6,7 @@
 import type { MachineDirectories } from "../datadir/machine-directories.js";
 import type { ReplicaKey } from "../logdb/port.js";
 
-const MACHINES_PER_LOOK = 8;
+const MACHINES_PER_REFRESH = 8;
 
 export class MachineSizes {
   readonly #directories: Pick<MachineDirectories, "sizeBytes">;
@@ -17,7 +17,7 @@ export class MachineSizes {
     this.#directories = directories;
   }
 
-  /** The cached size; 0 until `look` has read it. The first call adds the state machine to the rotation. */
+  /** The cached size; 0 until `refresh` has read it. The first call adds the state machine to the rotation. */
   of({ shardId, replicaId }: ReplicaKey): number {
     const name = `${shardId}-${replicaId}`;
     const known = this.#sizes.get(name);
@@ -26,8 +26,8 @@ export class MachineSizes {
   }
 
   /** Reads the sizes that are oldest. A machine that cannot be read is forgotten until it is asked for again. */
-  async look(): Promise<void> {
-    for (const [name, { key }] of [...this.#sizes].slice(0, MACHINES_PER_LOOK)) {
+  async refresh(): Promise<void> {
+    for (const [name, { key }] of [...this.#sizes].slice(0, MACHINES_PER_REFRESH)) {
       const sizeBytes = await this.#directories.sizeBytes(key).catch(() => 0);
       this.#sizes.delete(name);
       if (sizeBytes > 0) this.#sizes.set(name, { key, sizeBytes });

@@ -12,7 +12,7 @@ function lagsOf(...reports: (readonly [number, number])[]): number[] {
   });
 }
 
-test("a member that follows heavy writes at a distance is not behind", () => {
+test("a member with a steady small lag under heavy writes is not reported as behind", () => {
   assert.deepEqual(lagsOf([9_000, 5_000], [18_000, 14_000], [27_000, 23_000], [36_000, 32_000]), [0, 0, 0, 0]);
 });
 

@@ -110,7 +110,7 @@ export class DeltaMaker {
         sent.seenIn = this.#reports;
         if (!isSameOutsideChecksums(was, row)) this.#unconfirmed.add(row.shardId);
         const isAsked = this.#asked.has(bucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
-        if (!isAsked && isSameLoad(was, row) && this.#hasNoNews(was, row)) continue;
+        if (!isAsked && isSameLoad(was, row) && this.#isUnchanged(was, row)) continue;
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
         this.#sums.remove(this.#shorten(was));
         sent.row = row;
@@ -129,7 +129,7 @@ export class DeltaMaker {
    * During a repair the host reports many times per second. The shards that still wait differ only in how long their dead
    * member has been silent, and sending all of them each time would make the masters' work grow with the backlog.
    */
-  #hasNoNews(was: ClusterInfo, row: ClusterInfo): boolean {
+  #isUnchanged(was: ClusterInfo, row: ClusterInfo): boolean {
     if (isEquivalentRow(was, row, this.#heardMs)) return true;
     const isStillSilent = (at: number): boolean => {
       const [before, now] = [was.progress[at], row.progress[at]];

@@ -18,7 +18,7 @@ function rig(onDisk = false) {
     },
   };
   const replica = { shardId: 7, replicaId: 1, working: true, raft, rsm, snapshotter };
-  const sizes = { of: () => 123_456, look: async () => {} };
+  const sizes = { of: () => 123_456, refresh: async () => {} };
   const loads = new ShardLoads({
     env: { now: () => now.ms },
     replicas: () => [replica],

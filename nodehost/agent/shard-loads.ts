@@ -67,7 +67,7 @@ export interface ShardLoadOptions {
   /** All replicas on this host. */
   readonly replicas: () => Iterable<MeteredReplica>;
   /** Sizes of on-disk state machines. */
-  readonly sizes: Pick<MachineSizes, "of" | "look">;
+  readonly sizes: Pick<MachineSizes, "of" | "refresh">;
   readonly heap: { readonly limitBytes: number; bytesOf(shardId: ShardId): number };
 }
 
@@ -87,7 +87,7 @@ export class ShardLoads {
   /** Must be called before each report. */
   async measure(): Promise<void> {
     const { env, replicas, sizes } = this.#options;
-    await sizes.look();
+    await sizes.refresh();
     const nowMs = env.now();
     const metered = new Map<ShardId, Metered>();
     for (const replica of replicas()) {

@@ -61,7 +61,7 @@ test("restarts neither repeat a round nor postpone the next", async () => {
   assert.ok(seen.completed > first);
 });
 
-test("a round that takes longer than a process lives gets through", async () => {
+test("a round of the data check completes across restarts of the process", async () => {
   const { seen, run } = await rig(40 * MINUTE_MS);
   for (let hour = 0; hour < 2; hour++) await run(HOUR_MS);
   assert.deepEqual([seen.reads, seen.completed], [[1, 2], 0]);

@@ -42,7 +42,7 @@ test("the only replica of a shard reports its damage, and serves what it can rea
   await assert.rejects(hosts.staleGet(0, "cold"), { code: "DL_ERR_LOGDB_CORRUPT" });
 });
 
-test("a scrub has the data read once for each mark, and only for a mark", async (t) => {
+test("a scrub triggers one check of the data per mark, and none without a mark", async (t) => {
   const hosts = await Hosts.open(t, 1, { apiAddress: "127.0.0.1:0" });
   const host = hosts.host(0);
   const client = new HostClient(host.apiAddress ?? "");

@@ -54,7 +54,7 @@ test("idle shards do not count against a host when active shards are spread", as
   assert.deepEqual(await drain(await openLedBy([0, 0, 1, 1, 2, 2, 2, 2], [1, 2, 3, 4])), [0, 2, 6]);
 });
 
-test("leaders pass over the least loaded host if it is draining too", async () => {
+test("a drain skips the least loaded host if that host is draining too", async () => {
   const sim = await openLedBy([0, 0, 2, 2]);
   await restart(sim, 1);
   await sim.world.until(sim.host(1).drain());

@@ -21,7 +21,7 @@ function rig(wallClockMs: number, fallback?: Fallback) {
   return { state, clock };
 }
 
-test("without masters the clock of the machine counts once, then the steady clock", () => {
+test("without masters, the wall clock is read once, and the monotonic clock advances the time", () => {
   const { state, clock } = rig(NOON);
   state.nowMs += 500;
   state.wallMs += HOUR;
@@ -74,7 +74,7 @@ function voter(...addresses: string[]) {
   };
 }
 
-test("without the masters' time a shard has the latest one that most machines of its voters have reached", () => {
+test("without the masters' time, a shard uses the latest time that a majority of its voters' machines have reached", () => {
   const { state, errorMs, hear } = voter("a:1", "b:1", "c:1");
   state.nowMs += HOUR;
   assert.equal(errorMs(), undefined, "no timeout makes one clock trusted");
@@ -105,7 +105,7 @@ test("a shard follows its membership, and keeps its time when new voters were no
   assert.equal(errorMs(), 0);
 });
 
-test("the own clock counts on one machine, beside a voter that tells no time, and if the masters tell none", () => {
+test("a host uses its own clock on a single machine, beside a voter that sends no time, and if the masters send none", () => {
   assert.equal(voter("a:1", "a:2", "a:3").errorMs(), HOUR);
   const mixed = voter("a:1", "b:1", "c:1");
   mixed.hear("b:1", undefined);

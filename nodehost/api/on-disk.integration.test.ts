@@ -127,7 +127,7 @@ test("power loss: a replica continues from the machine's state, and nothing is a
   await cluster.close();
 });
 
-test("the three forms of a start; another kind and a missing record are refused as for other machines", async () => {
+test("an on-disk replica can bootstrap, join and restart, but not with another kind of machine or without its record", async () => {
   const rig = await opened(1);
   const { cluster } = rig;
   const { world } = cluster;

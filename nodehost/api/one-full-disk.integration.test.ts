@@ -83,7 +83,7 @@ function noSpace(): never {
 for (const onDisk of [false, true]) {
   const kind = onDisk ? "on disk" : "in memory";
 
-  test(`${kind}: a follower with a full disk ends its watches and refuses reads, and the others go on`, async () => {
+  test(`${kind}: a follower with a full disk ends its watches and refuses reads, and the others keep serving`, async () => {
     const { sim, leader, follower } = await three(onDisk);
     const [stuck, healthy] = [await watchOn(sim, follower), await watchOn(sim, leader)];
     fill(sim, follower);
@@ -103,7 +103,7 @@ for (const onDisk of [false, true]) {
     await assertCatchesUp(sim, leader);
   });
 
-  test(`${kind}: a follower without room for a snapshot gets one rarely, and soon after there is room`, async () => {
+  test(`${kind}: a snapshot for a follower without disk space is retried rarely, but arrives soon after space is freed`, async () => {
     const sent: unknown[] = [];
     const hostOptions = () => ({ listeners: { snapshotSendStarted: (event: unknown) => void sent.push(event) } });
     const { sim, leader, follower } = await three(onDisk, {}, { hostOptions });
@@ -218,7 +218,7 @@ test("watches on all replicas last, and let an idle shard quiesce", async () => 
   await sim.close();
 });
 
-test("the commands of objects move away from a runner whose disk is full", async () => {
+test("another replica takes over running the commands of objects when the disk of the current one is full", async () => {
   const Note = defineObject("note", {
     initial: () => ({ text: "" }),
     commands: { set: ({ state }, text: string) => void Object.assign(state, { text }) },

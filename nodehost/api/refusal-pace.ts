@@ -5,7 +5,7 @@
  */
 import type { Timers } from "../../shared/env/env.js";
 
-const AT_ONCE_MAX = 64;
+const IMMEDIATE_MAX = 64;
 
 export class RefusalPace {
   readonly #timers: Pick<Timers, "soon">;
@@ -18,7 +18,7 @@ export class RefusalPace {
 
   /** Counts a refusal. Resolves when its caller may learn of it; undefined if that is now. */
   next(): Promise<void> | undefined {
-    if (++this.#count <= AT_ONCE_MAX) return undefined;
+    if (++this.#count <= IMMEDIATE_MAX) return undefined;
     this.#nextTurn ??= new Promise((resolve) => {
       this.#timers.soon(() => {
         this.#count = 0;

@@ -42,7 +42,7 @@ test("the first client makes the host read all pages, once; without masters it g
   assert.deepEqual(asked, [0, 0, 1]);
 });
 
-test("a page that points back is refused, so that no reader loops", async () => {
+test("a registry page that does not advance is refused, so that no reader loops", async () => {
   const feed = new RegistryFeed({ logger: silentLogger });
   feed.connect(async () => view(1, [], 7));
   assert.equal((await now(feed)).isComplete, false);

@@ -287,7 +287,7 @@ test("over HTTP, a removed CA ends only its own requests, even among resumed ses
   );
 });
 
-test("a stream that has lost its right delivers no more messages, even while its status cannot be sent", async (t) => {
+test("a stream that has lost its permission delivers no more messages, even while its status cannot be sent", async (t) => {
   const tokenFile = ca.path("stream-tokens");
   const token = "s".repeat(32);
   writeFileSync(tokenFile, `read ann ${token}\n`, { mode: 0o600 });

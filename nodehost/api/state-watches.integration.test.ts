@@ -39,7 +39,7 @@ async function cluster(onHosts = 3): Promise<{ readonly sim: SimCluster; readonl
   return { sim, follower };
 }
 
-test("the present value first, then each change, and nothing when other keys change", async () => {
+test("a watch yields the current value first, then each change, and nothing when other keys change", async () => {
   const { sim, follower } = await cluster();
   const stop = new AbortController();
   const reader = follow(sim.host(follower), { signal: stop.signal });
@@ -83,7 +83,7 @@ test("a slow reader gets the newest value", async () => {
   await sim.close();
 });
 
-test("a replica that hears no leader ends its watches; the leader goes on", async () => {
+test("a replica that hears no leader ends its watches, and the leader keeps its own", async () => {
   const { sim, follower } = await cluster();
   const readers = sim.machines.map(({ number }) => follow(sim.host(number)));
   // An idle shard sends no heartbeats, which must not end its watches.
@@ -106,7 +106,7 @@ test("a replica that hears no leader ends its watches; the leader goes on", asyn
   await sim.close();
 });
 
-test("a watch ends when the replica stops, and refuses a reader from the future", async () => {
+test("a watch ends when the replica stops, and refuses a reader that has seen a later index", async () => {
   const { sim, follower } = await cluster();
   const host = sim.host(follower);
   const reader = follow(host);

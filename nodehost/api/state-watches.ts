@@ -27,7 +27,7 @@ import type { CallOptions } from "./call-options.js";
 import { type Calls, completed } from "./calls.js";
 
 /** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
-const LOOK_MS = 100;
+const POLL_MS = 100;
 /**
  * Time limit of the read that checks a replica, in election timeouts. It is long, because a healthy replica also
  * applies nothing while its machine is saved. A full disk fails the read immediately.
@@ -254,7 +254,7 @@ export class StateWatches {
     reader.costMs = this.#env.now() - startMs;
     // The query blocked the host, which could receive no messages meanwhile. If that ended the watch, its client would
     // retry the query on one host after the other, and block each.
-    if (reader.costMs > LOOK_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
+    if (reader.costMs > POLL_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
 
@@ -262,7 +262,7 @@ export class StateWatches {
     const { costMs, result } = reader;
     // A query that blocks the host for long cannot be sliced. Without a pause, it would make the host miss its
     // heartbeats again and again.
-    const isPaced = result !== "skipped" && costMs > (result === "same" ? PAUSE_MS : LOOK_MS);
+    const isPaced = result !== "skipped" && costMs > (result === "same" ? PAUSE_MS : POLL_MS);
     const factor = isPaced ? Math.min(WASTE_PAUSE.perWatch * (this.#pacedCount + 1), WASTE_PAUSE.max) : 0;
     const paused = reader.pause(
       this.#env.timers,
@@ -280,7 +280,7 @@ export class StateWatches {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `this host has ${this.#count} watches, which is the limit`);
     }
     this.#count += 1;
-    this.#timer ??= this.#env.timers.every(LOOK_MS, () => this.#look());
+    this.#timer ??= this.#env.timers.every(POLL_MS, () => this.#poll());
     const known = this.#watched.get(replica);
     if (known !== undefined) {
       known.readers.add(reader);
@@ -308,7 +308,7 @@ export class StateWatches {
     this.#timer = undefined;
   }
 
-  #look(): void {
+  #poll(): void {
     const nowMs = this.#env.now();
     for (const [replica, watched] of this.#watched) {
       watched.contactMs = Math.max(watched.contactMs, replica.leaderContactMs(nowMs));

@@ -9,7 +9,7 @@ import type { Replica } from "./replica.js";
 import { bestTarget } from "./requests/leader-transfer.js";
 import { RequestState } from "./requests/requests.js";
 
-const AT_ONCE = 64;
+const CONCURRENT_TRANSFERS = 64;
 
 export interface DrainPorts {
   readonly now: () => TimeMs;
@@ -89,7 +89,7 @@ async function moveLeaders(replicas: Iterable<Replica>, move: Move): Promise<Dra
       }
     }
   };
-  await Promise.all(Array.from({ length: Math.min(AT_ONCE, led.length) }, mover));
+  await Promise.all(Array.from({ length: Math.min(CONCURRENT_TRANSFERS, led.length) }, mover));
   return { moved, steppedDown };
 }
 

@@ -7,17 +7,17 @@ import type { Replica } from "./replica.js";
 
 const AFTER_ELECTION_TIMEOUTS = 10;
 const AFTER_MS_MAX = 5_000;
-const LOOK_INTERVAL_MS = 1_000;
+const POLL_MS = 1_000;
 
 export class Packing {
-  #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** `steps` at the last scan, if all replicas were packed then. An idle host skips further scans. */
   #doneAtSteps: number | undefined;
 
   /** `steps` is the number of replicas summed over all turns. */
   tick(nowMs: TimeMs, replicas: Iterable<Replica>, steps: number): void {
-    if (nowMs - this.#lookMs < LOOK_INTERVAL_MS || steps === this.#doneAtSteps) return;
-    this.#lookMs = nowMs;
+    if (nowMs - this.#polledMs < POLL_MS || steps === this.#doneAtSteps) return;
+    this.#polledMs = nowMs;
     this.#doneAtSteps = steps;
     for (const replica of replicas) {
       if (replica.packed) continue;

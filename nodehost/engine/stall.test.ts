@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StallWatch } from "./stall.js";
 
-test("a deadline is excused once, if it passed during a stall of at least half an election timeout (P52)", () => {
+test("an election deadline is extended once, if it passed during a stall of at least half an election timeout (P52)", () => {
   const watch = new StallWatch(50, 0);
   for (let nowMs = 50; nowMs <= 1_000; nowMs += 50) assert.equal(watch.note(nowMs, "tick"), false);
   assert.equal(watch.note(1_100, "tick"), false, "a late tick is no stall");
@@ -19,7 +19,7 @@ test("a deadline is excused once, if it passed during a stall of at least half a
   assert.equal(watch.excuses(6_000, 500), false, "the stall before the last one");
 });
 
-test("two ticks of a round count towards election timeouts, wherever its turns fall", () => {
+test("a long round of the event loop counts as two ticks towards election timeouts, whenever its turns run", () => {
   const watch = new StallWatch(50, 0);
   watch.note(90, "tick");
   assert.equal(watch.lostMs, 0);

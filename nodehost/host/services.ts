@@ -75,7 +75,7 @@ const REGISTRY_PAGE_MS = 1_000;
  * Restarts run concurrently, because each one waits for the disk and, after a crash, for the child process that checks
  * its file.
  */
-const RESTARTS_AT_ONCE = 4;
+const CONCURRENT_RESTARTS = 4;
 
 export async function startServices(context: ServicesContext): Promise<Services> {
   const { host, env, files } = context;
@@ -169,7 +169,7 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
       }
     }
   };
-  await Promise.all(Array.from({ length: RESTARTS_AT_ONCE }, restartNext));
+  await Promise.all(Array.from({ length: CONCURRENT_RESTARTS }, restartNext));
   return failures;
 }
 

@@ -27,7 +27,7 @@ test("a replica that avoids leadership is not elected while another one can be",
   for (let seed = 1; seed <= 20; seed++) assert.equal(successor(seed), 3, `seed ${seed}`);
 });
 
-test("it leads if no other replica can win", () => {
+test("a replica that avoids leadership leads if no other replica can win", () => {
   const net = withLeader([1, 2, 3]);
   net.isolate(3);
   net.propose(1, "b");
@@ -41,7 +41,7 @@ test("it leads if no other replica can win", () => {
   assert.equal(net.leader()?.id, 2);
 });
 
-test("it accepts no transferred leadership until the setting is reverted", () => {
+test("a replica that avoids leadership accepts no transfer until the setting is reverted", () => {
   const net = withLeader([1, 2, 3]);
   net.node(2).raft.avoidLeadership(true, net.nowMs);
   assert.equal(net.node(1).raft.transferLeadership(2, net.nowMs), undefined);

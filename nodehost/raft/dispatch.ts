@@ -47,7 +47,7 @@ import { handleLeaseAsk, handleLeaseGrant, hasPromised } from "./lease.js";
 import { handleNotice, isFromRemoved, isOutdatedLineage } from "./membership.js";
 import { handleMemoryReport } from "./memory-limit.js";
 import { handleLatePropose, handlePropose, handleProposeDropped } from "./proposals.js";
-import { handleQuiesce, rouses, wake } from "./quiesce.js";
+import { endsQuiescence, handleQuiesce, wake } from "./quiesce.js";
 import { handleReadIndex, handleReadIndexResp } from "./readindex.js";
 import { handleHeartbeatResp, handleReplicateResp } from "./replication.js";
 import { armNextCampaign, becomeFollower } from "./roles.js";
@@ -173,7 +173,7 @@ export function receive(s: RaftState, m: Message): void {
     return;
   }
   if (s.leaderId === 0) noteAnswer(s, m);
-  if (s.quiesced && rouses(s, m)) wake(s);
+  if (s.quiesced && endsQuiescence(s, m)) wake(s);
   if (!passesTermRule(s, m)) return;
   call(s, ROLE_TABLE[s.role], m.type, m);
 }

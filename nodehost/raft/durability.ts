@@ -4,7 +4,7 @@
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import { decide, sendPendingVote, voteIsDurable } from "./election.js";
-import { ackIndex, payAck } from "./follower.js";
+import { ackIndex, sendPendingAck } from "./follower.js";
 import { maybeCommit } from "./replication.js";
 import { releaseWaiting } from "./send.js";
 import type { RaftState } from "./state.js";
@@ -56,12 +56,12 @@ export function persisted(s: RaftState, sequence: number): void {
 }
 
 /** True if a pending vote or acknowledgement can be sent because it is durable. */
-export function claimDue(s: RaftState): boolean {
+export function durableResponseDue(s: RaftState): boolean {
   return (s.owedVote !== 0 && voteIsDurable(s)) || ackIndex(s) !== undefined;
 }
 
 /** Sends the pending vote and acknowledgement if they are durable. */
-export function payClaims(s: RaftState): void {
+export function sendDurableResponses(s: RaftState): void {
   if (s.owedVote !== 0 && voteIsDurable(s)) sendPendingVote(s);
-  if (s.ackOwed) payAck(s);
+  if (s.ackOwed) sendPendingAck(s);
 }

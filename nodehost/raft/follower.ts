@@ -104,7 +104,7 @@ export function ackIndex(s: RaftState): Index | undefined {
 }
 
 /** Acknowledges all durable entries with one message. */
-export function payAck(s: RaftState): void {
+export function sendPendingAck(s: RaftState): void {
   const index = ackIndex(s);
   if (index === undefined) return;
   s.ackOwed = index < s.verified;

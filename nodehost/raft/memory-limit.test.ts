@@ -140,7 +140,7 @@ test("a new leader starts without a limit, and without reports from earlier term
   assert.equal(takes(net, next), false, "the old leader is a voter with a full memory");
 });
 
-test("disabled: only the general limit applies, and members report nothing", () => {
+test("without maxInMemLogBytes, only the general limit applies, and members report nothing", () => {
   const net = new Net({ voters: [1, 2, 3] });
   const leader = net.elect(1);
   leader.slowApply = true;

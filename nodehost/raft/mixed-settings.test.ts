@@ -111,7 +111,7 @@ test("P17: any mixture recovers from the loss of its leader, and from a member t
   }
 });
 
-test("P15: members without pre-vote do not disturb a leader that has loyal members", () => {
+test("P15: members without pre-vote do not disturb a leader whose followers still hear it", () => {
   const net = mixed([1, 2, 3], [[3, OLD]]);
   net.elect(1);
   const { term } = net.node(1).raft;
@@ -143,7 +143,7 @@ test("a leader that lost its quorum without noticing does not block members that
   }
 });
 
-test("without its quorum it answers no reads, and continues normally when the quorum returns", () => {
+test("a leader without its quorum answers no reads, and continues normally when the quorum returns", () => {
   const net = mixed(
     [1, 2, 3],
     [1, 2, 3].map((id) => [id, LAX] as const),
@@ -165,7 +165,7 @@ test("without its quorum it answers no reads, and continues normally when the qu
   assert.equal(leader.raft.commit, leader.raft.last);
 });
 
-test("members of a leader that checks its quorum stay loyal, whatever their own settings", () => {
+test("followers of a leader with check-quorum ignore other candidates, whatever their own settings", () => {
   const net = mixed(
     [1, 2, 3],
     [

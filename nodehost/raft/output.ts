@@ -5,7 +5,7 @@
 import { NONE } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
 import { COMMITTED_BYTES_MAX } from "./constants.js";
-import { claimDue, payClaims, takeUpdate, updateDue } from "./durability.js";
+import { durableResponseDue, sendDurableResponses, takeUpdate, updateDue } from "./durability.js";
 import { readRoundDue, startReadRound } from "./readindex.js";
 import { feedPeers } from "./replication.js";
 import type { RaftState } from "./state.js";
@@ -18,7 +18,8 @@ import type { Output } from "./types.js";
  */
 export function hasOutput(s: RaftState): boolean {
   const { out } = s;
-  if (out.messages.length > 0 || s.replicateDue || updateDue(s) || claimDue(s) || committedDue(s)) return true;
+  if (out.messages.length > 0 || s.replicateDue || updateDue(s) || durableResponseDue(s) || committedDue(s))
+    return true;
   if (out.transfer !== undefined || out.promotions.length > 0 || askDue(s)) return true;
   if (out.readStates.length > 0 || out.dropped.length > 0 || out.snapshotRequests.length > 0) return true;
   return out.restore !== undefined || s.removed !== s.reportedRemoved || leaderChanged(s) || readRoundDue(s);
@@ -39,7 +40,7 @@ export function takeMessages(s: RaftState): readonly Message[] {
 }
 
 export function takeOutput(s: RaftState): Output {
-  payClaims(s);
+  sendDurableResponses(s);
   startReadRound(s);
   if (s.replicateDue) feedPeers(s);
   askTarget(s);

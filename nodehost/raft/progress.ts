@@ -79,7 +79,7 @@ export class Progress {
   /** Allows one extra Replicate against which the peer can verify its log. Renewed by each heartbeat response. */
   verifyCredit = false;
   /** Time of the last Replicate or heartbeat to this peer. */
-  saidMs: TimeMs = Number.NEGATIVE_INFINITY;
+  lastSentMs: TimeMs = Number.NEGATIVE_INFINITY;
   entriesSentMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Time the peer last took to acknowledge the newest entries; at most a quarter of an election timeout. */
   answerMs: TimeMs = 0;

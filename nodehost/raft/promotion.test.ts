@@ -42,7 +42,7 @@ test("a member that keeps up for the required rounds is promoted, and not earlie
   assert.deepEqual(leader.raft.status().promotions, []);
 });
 
-test("a member that still restores its snapshot is not promoted, also if the news of the end is lost", () => {
+test("a member that still restores its snapshot is not promoted, also if the acknowledgement of the restore is lost", () => {
   const net = new Net({ voters: [1, 2, 3], config: { cacheBytesMax: 0 } });
   const leader = net.elect(1);
   net.add(4, membershipOf([]));
@@ -132,7 +132,7 @@ test("a round that takes longer than an election timeout does not count", () => 
   }
 });
 
-test("a lost leadership ends it; the next leader promotes only with its own policy", () => {
+test("a lost leadership ends a promotion; the next leader promotes only with its own policy", () => {
   const { net, leader, ends } = withLearner();
   assert.equal(leader.raft.promote(4, POLICY, net.nowMs), undefined);
   net.elapse(HEARTBEAT);
@@ -189,7 +189,7 @@ test("with a policy for all members, every leader promotes those that have caugh
   assert.ok(net.leader()?.membership.voters.has(4));
 });
 
-test("it waits during other changes and transfers", () => {
+test("a promotion waits during other membership changes and leader transfers", () => {
   const { net, leader } = withLearner();
   assert.equal(leader.raft.promote(4, { ...POLICY, rounds: 1 }, net.nowMs), undefined);
   leader.slowApply = true;
@@ -202,7 +202,7 @@ test("it waits during other changes and transfers", () => {
   assert.ok(leader.membership.voters.has(4));
 });
 
-test("refused: not the leader, not a non-voting member, already in progress", () => {
+test("a promotion is refused on a follower, for a member that is not non-voting, and while one is in progress", () => {
   const { net, leader } = withLearner();
   assert.equal(net.node(2).raft.promote(4, POLICY, net.nowMs), "notLeader");
   assert.equal(leader.raft.promote(2, POLICY, net.nowMs), "notNonVoting");

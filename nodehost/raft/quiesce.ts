@@ -58,12 +58,12 @@ export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHost)
   const { shardId, id: from, term, lineage } = s;
   for (const to of resting) send(s, { type: MessageType.Quiesce, shardId, from, to, term, lineage, index: s.log.last });
   s.quiesced = true;
-  shed(s);
+  releaseMemory(s);
   return true;
 }
 
 /** Frees the memory that a quiesced replica does not need, because most replicas of a host may be quiesced. */
-function shed(s: RaftState): void {
+function releaseMemory(s: RaftState): void {
   s.log.dropCache();
 }
 
@@ -79,11 +79,11 @@ export function handleQuiesce(s: RaftState, m: QuiesceMessage): void {
   if (!follow(s, m.from)) return;
   s.log.commitTo(Math.min(m.index, s.verified));
   s.quiesced = m.index === s.log.last && s.verified >= m.index && isAtRest(s);
-  if (s.quiesced) shed(s);
+  if (s.quiesced) releaseMemory(s);
 }
 
 /** True if the message ends quiescence. Late responses to a leader's last heartbeat do not. */
-export function rouses(s: RaftState, m: Message): boolean {
+export function endsQuiescence(s: RaftState, m: Message): boolean {
   if (m.type === MessageType.Quiesce) return false;
   if (s.role !== "leader" || m.term !== s.term) return true;
   if (m.type === MessageType.HeartbeatResp || m.type === MessageType.MemoryReport) return false;
@@ -117,7 +117,7 @@ export function wakeForRequest(s: RaftState): void {
   s.contactSinceMs = s.nowMs;
   // The pulses between hosts no longer stand in for this shard's heartbeats, so do not skip the next heartbeat because
   // of earlier messages.
-  for (const peer of s.peers.values()) peer.saidMs = Number.NEGATIVE_INFINITY;
+  for (const peer of s.peers.values()) peer.lastSentMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
 }
 

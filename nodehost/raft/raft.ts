@@ -177,12 +177,12 @@ export class Raft implements RaftCore {
   }
 
   campaign(nowMs: TimeMs): void {
-    this.#rouse(nowMs);
+    this.#advanceAndWake(nowMs);
     if (this.#s.role !== "leader" && canCampaign(this.#s)) startElection(this.#s);
   }
 
   transferLeadership(target: ReplicaId, nowMs: TimeMs): TransferRefusal | undefined {
-    this.#rouse(nowMs);
+    this.#advanceAndWake(nowMs);
     return beginTransfer(this.#s, target);
   }
 
@@ -192,7 +192,7 @@ export class Raft implements RaftCore {
   }
 
   promote(replicaId: ReplicaId, policy: PromotionPolicy, nowMs: TimeMs): PromotionRefusal | undefined {
-    this.#rouse(nowMs);
+    this.#advanceAndWake(nowMs);
     return beginPromotion(this.#s, replicaId, policy);
   }
 
@@ -207,7 +207,7 @@ export class Raft implements RaftCore {
   }
 
   reconfigure(config: TunableRaftConfig, nowMs: TimeMs): void {
-    if (this.#s.role === "leader") this.#rouse(nowMs);
+    if (this.#s.role === "leader") this.#advanceAndWake(nowMs);
     else this.#advance(nowMs);
     reconfigure(this.#s, config);
   }
@@ -218,7 +218,7 @@ export class Raft implements RaftCore {
   }
 
   wake(nowMs: TimeMs): void {
-    this.#rouse(nowMs);
+    this.#advanceAndWake(nowMs);
   }
 
   leaderGone(nowMs: TimeMs): void {
@@ -283,7 +283,7 @@ export class Raft implements RaftCore {
   }
 
   /** Called for inputs that end quiescence. */
-  #rouse(nowMs: TimeMs): void {
+  #advanceAndWake(nowMs: TimeMs): void {
     this.#advance(nowMs);
     wake(this.#s);
   }

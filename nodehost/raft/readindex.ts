@@ -131,6 +131,6 @@ export function abandonForwardedReads(s: RaftState): void {
 export function sendHeartbeat(s: RaftState, peer: Progress): void {
   const { shardId, id: from, term, lineage } = s;
   const commit = Math.min(peer.match, s.log.commit);
-  peer.saidMs = s.nowMs;
+  peer.lastSentMs = s.nowMs;
   send(s, { type: MessageType.Heartbeat, shardId, from, to: peer.id, term, lineage, commit, round: s.reads.openRound });
 }

@@ -51,7 +51,7 @@ test("of five voters with one silent, another may be removed; a returning one co
   assert.deepEqual([...three.node(1).membership.voters.keys()], [1, 3]);
 });
 
-test("the check can be disabled", () => {
+test("strictReconfig can be disabled", () => {
   const net = withSilent([1, 2, 3], 3, { strictReconfig: false });
   const { last } = net.node(1).raft;
   net.change(1, "remove", 2);
@@ -123,7 +123,7 @@ test("a new voter that the quorum needs has no vote until it has caught up: add,
   }
 });
 
-test("the leader at the time of its arrival gives it its vote", () => {
+test("a new voter that joined without a vote is promoted by whichever replica leads when it has caught up", () => {
   const net = withSilent([1, 2, 3], 3);
   net.change(1, "addVoter", 4);
   net.run();

@@ -44,7 +44,7 @@ test("a removed replica never raises the term of a replica that has applied its 
   }
 });
 
-test("it is notified at its first message, stops, and sends nothing more", () => {
+test("a removed replica is notified at its first message, stops, and sends nothing more", () => {
   const net = withRemoved(PLAIN);
   net.isolate();
   net.node(3).raft.campaign(net.nowMs);

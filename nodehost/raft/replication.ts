@@ -109,7 +109,7 @@ function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readon
   const asks = peer.emptyDue && blocks.length === 0;
   const commit = asks ? Math.min(peer.match, s.log.commit) : s.log.commit;
   const prevIndex = peer.next - 1;
-  peer.saidMs = s.nowMs;
+  peer.lastSentMs = s.nowMs;
   if (blocks.length > 0) peer.entriesSentMs = s.nowMs;
   peer.commitSent = commit;
   peer.emptyDue = false;
@@ -203,7 +203,7 @@ function isInTouch(s: RaftState, peer: Progress): boolean {
   const { electionTimeoutMs: timeoutMs, heartbeatIntervalMs } = s.config;
   if (peer.entriesSentMs <= s.nowMs - timeoutMs || peer.lastContactMs <= s.nowMs - timeoutMs / 2) return false;
   // The next opportunity to send a heartbeat is the next tick.
-  return s.nowMs + heartbeatIntervalMs - peer.saidMs < timeoutMs / 3;
+  return s.nowMs + heartbeatIntervalMs - peer.lastSentMs < timeoutMs / 3;
 }
 
 /**

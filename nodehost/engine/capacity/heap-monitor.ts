@@ -29,7 +29,7 @@ import { ProcessMemory } from "./process-memory.js";
 
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
 
-const LOOK_MS = 100;
+const POLL_MS = 100;
 /**
  * Time between two requested collections, for each MiB that is live. V8 aborts a process that spends most of its time
  * collecting.
@@ -135,7 +135,7 @@ export class HeapMonitor {
   #isSpokenFor = false;
   /** Bytes that were written since `#writeBytesMax` was set. */
   #writtenBytes = 0;
-  #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   #toldMs: TimeMs = Number.NEGATIVE_INFINITY;
   #wasFullMs: TimeMs = Number.NEGATIVE_INFINITY;
 
@@ -302,8 +302,8 @@ export class HeapMonitor {
 
   /** Called on the host's tick. */
   tick(nowMs: TimeMs): void {
-    if (nowMs - this.#lookedMs < LOOK_MS) return;
-    this.#lookedMs = nowMs;
+    if (nowMs - this.#polledMs < POLL_MS) return;
+    this.#polledMs = nowMs;
     for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
     if (this.#full !== undefined) this.#wasFullMs = nowMs;
     // Pulses may be lost, so the news that the heap is no longer full is repeated, too.

@@ -14,7 +14,7 @@ import type { Shortage } from "./answer.js";
 import type { HostedReplica } from "./ports.js";
 
 /** Replicas that are asked to compact at a time: enough to have another snapshot job ready when one ends. */
-const AT_ONCE = 2 * LIMITS.snapshotSavesBudget;
+const CONCURRENT_COMPACTIONS = 2 * LIMITS.snapshotSavesBudget;
 /** Delay after a failed snapshot, doubled after each further failure. */
 const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
@@ -150,7 +150,7 @@ export class LogMonitor {
   }
 
   #next(): void {
-    while (this.#relieving.size < AT_ONCE) {
+    while (this.#relieving.size < CONCURRENT_COMPACTIONS) {
       const key = this.#waiting.shift();
       if (key === undefined) return;
       const replica = this.running(key);

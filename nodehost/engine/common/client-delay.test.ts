@@ -22,7 +22,7 @@ function near(actual: number, expected: number): void {
   assert.ok(Math.abs(actual - expected) < 1, `${actual}, expected about ${expected}`);
 }
 
-test("only latency above one and a half times the usual one is a delay, however long the copy takes", () => {
+test("only latency above one and a half times the usual one counts as a delay, however long the transfer takes", () => {
   const host = new Host();
   host.run(2_000, 10);
   assert.equal(host.run(1_000, 14, true), 0);
@@ -40,7 +40,7 @@ test("an election and a cold start hardly change the usual latency, a lasting ch
   assert.equal(host.run(1_000, 16, true), 0);
 });
 
-test("a host without clients copies at full speed", () => {
+test("a host without clients transfers snapshots at full speed", () => {
   const host = new Host();
   assert.equal(host.delay.copied(), 0);
   host.run(3_000, 0);

@@ -5,13 +5,13 @@ import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { TextMetrics } from "../../../shared/env/text-metrics.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { RaftStatus } from "../../raft/types.js";
-import { type Electing, LeaderlessShards } from "./leaderless.js";
+import { type ElectionStatus, LeaderlessShards } from "./leaderless.js";
 
 class Shards {
   nowMs = 0;
   readonly lines: string[] = [];
   readonly metrics = new TextMetrics();
-  readonly #replicas: { readonly replica: Electing; leaderId: number }[] = [];
+  readonly #replicas: { readonly replica: ElectionStatus; leaderId: number }[] = [];
   readonly #leaderless: LeaderlessShards;
 
   constructor(count: number, firstShardId = 1) {

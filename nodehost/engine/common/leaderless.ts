@@ -21,7 +21,7 @@ const GRACE_TIMEOUTS = 3;
 /** A shard without a leader is counted and logged after `LONG_MS`, and then logged every `REPEAT_MS`. */
 const LONG_MS = 5_000;
 const REPEAT_MS = 600_000;
-const LOOK_INTERVAL_MS = 1_000;
+const POLL_MS = 1_000;
 /** Maximum number of shards named in the log per check. The loss of one host can take the quorum of thousands. */
 const LINES_MAX = 10;
 /** The duration of a silence is rounded down to one of these multiples of its largest unit. */
@@ -47,7 +47,7 @@ interface Moment {
 }
 
 /** The part of a replica that the search for leaderless shards needs. */
-export interface Electing {
+export interface ElectionStatus {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly working: boolean;
@@ -63,7 +63,7 @@ export class LeaderlessShards {
   /** Time at which each shard was last logged. */
   readonly #loggedMs = new Map<ShardId, TimeMs>();
   readonly #gauge: Gauge;
-  #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   constructor(ports: LeaderlessPorts) {
     this.#ports = ports;
@@ -73,7 +73,7 @@ export class LeaderlessShards {
   }
 
   /** One sentence; empty while the replica has a leader, or has been without one only for a moment. */
-  why(replica: Electing): string {
+  why(replica: ElectionStatus): string {
     const status = replica.status();
     const { leaderless } = status;
     const reason = blockedReasonText(status);
@@ -85,9 +85,9 @@ export class LeaderlessShards {
   }
 
   /** Counts and logs shards that stay without a leader. A quiesced replica has one, so an idle host skips the scan. */
-  tick(nowMs: TimeMs, replicas: Iterable<Electing>, allQuiesced = false): void {
-    if (nowMs - this.#lookMs < LOOK_INTERVAL_MS) return;
-    this.#lookMs = nowMs;
+  tick(nowMs: TimeMs, replicas: Iterable<ElectionStatus>, allQuiesced = false): void {
+    if (nowMs - this.#polledMs < POLL_MS) return;
+    this.#polledMs = nowMs;
     if (allQuiesced) {
       this.#loggedMs.clear();
       this.#gauge.set(0);
@@ -162,6 +162,6 @@ function silenceText(ms: TimeMs): string {
   return count === undefined ? "less than 1 s" : `${count} ${unit}`;
 }
 
-function leaderlessMs(replica: Electing, nowMs: TimeMs): number {
+function leaderlessMs(replica: ElectionStatus, nowMs: TimeMs): number {
   return nowMs - (replica.status().leaderless?.sinceMs ?? nowMs);
 }

@@ -32,7 +32,7 @@ test("an idle host passes chunks at the configured rate", async () => {
   assert.deepEqual(await passed(0), [0, 0, 0, 0]);
 });
 
-test("delayed clients slow a copy down, to an eighth of its rate at most", async () => {
+test("delayed clients slow a snapshot transfer down, but not below an eighth of its rate", async () => {
   const delayMs = LIMITS.snapshotChunkBytes / CHUNK.length;
   assert.deepEqual(await passed(100_000, delayMs), [0, 14, 28, 42]);
   assert.deepEqual(await passed(100_000, 1_000 * delayMs), [0, 80, 160, 240]);

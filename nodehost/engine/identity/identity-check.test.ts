@@ -122,7 +122,7 @@ const NEEDED: readonly (readonly [number, number])[] = [
 ];
 
 for (const [voters, needed] of NEEDED) {
-  test(`a new one of ${voters} voters waits for ${needed} others that never knew it (P49)`, () => {
+  test(`a new replica among ${voters} voters waits until ${needed} others confirm that they never knew it (P49)`, () => {
     const start = new Start(voters, "unproven");
     for (let from = 2; from <= needed; from++) {
       start.answer(from, "unknown");
@@ -159,7 +159,7 @@ test("each member counts once, however often it replies; other replicas and earl
   assert.equal(start.newcomer.hold, "");
 });
 
-test("a member that knows the replica ends the check: in its reply, or by refusing a message", () => {
+test("a starting replica is refused if a member knew it on another directory, whether that member replies or rejects a message", () => {
   for (const kind of ["unproven", "again", "free"] as const) {
     for (const asked of [true, false]) {
       const start = new Start(3, kind);
@@ -208,7 +208,7 @@ test("a new replica waits without a limit", () => {
   assert.notEqual(start.newcomer.hold, "");
 });
 
-test("it repeats the query at increasing intervals, and at once to a member that becomes reachable", () => {
+test("a starting replica repeats its query at increasing intervals, and at once to a member that becomes reachable", () => {
   const start = new Start(3, "unproven");
   assert.equal(start.recalls().length, 2);
   start.answer(2, "unknown");

@@ -16,7 +16,7 @@ import type { ReplicaPorts } from "../common/ports.js";
 const RETRY_MS = 200;
 const RETRY_MAX_MS = 10_000;
 /** Minimum time between two checks. While a host is down, thousands of replicas may wait for its answer. */
-const LOOK_INTERVAL_MS = 50;
+const POLL_MS = 50;
 /** A wait longer than this is logged. */
 const LONG_WAIT_MS = 5_000;
 const NONCE_BOUND = 2 ** 48;
@@ -81,7 +81,7 @@ export class IdentityCheck {
   /** Number of replicas of kind "again" that still wait. */
   #asking = 0;
   readonly #askedWaiters: (() => void)[] = [];
-  #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: IntroductionsOptions) {
     this.#options = options;
@@ -144,7 +144,7 @@ export class IdentityCheck {
     open.untried.delete(answer.from);
     open.answers += 1;
     if (answer.verdict === "unknownButActive") open.needed = Math.max(open.needed, open.answers + open.waiting.size);
-    this.#look(open);
+    this.#checkAnswers(open);
   }
 
   /** A connection to this target was established. */
@@ -159,7 +159,7 @@ export class IdentityCheck {
     for (const open of [...this.#open.values()]) {
       if (open.untried.size === 0) continue;
       for (const [replicaId, at] of open.waiting) if (at === target) open.untried.delete(replicaId);
-      this.#look(open);
+      this.#checkAnswers(open);
     }
   }
 
@@ -178,8 +178,8 @@ export class IdentityCheck {
 
   /** Repeats unanswered questions, and ends waits that have timed out. */
   tick(nowMs: TimeMs): void {
-    if (nowMs < Math.max(this.#dueMs, this.#lookedMs + LOOK_INTERVAL_MS)) return;
-    this.#lookedMs = nowMs;
+    if (nowMs < Math.max(this.#dueMs, this.#polledMs + POLL_MS)) return;
+    this.#polledMs = nowMs;
     this.#dueMs = Number.POSITIVE_INFINITY;
     for (const open of [...this.#open.values()]) {
       if (!open.replica.working) {
@@ -240,7 +240,7 @@ export class IdentityCheck {
   }
 
   /** After an answer: checks whether the replica may take part, and whether all members have answered. */
-  #look(open: Introduction): void {
+  #checkAnswers(open: Introduction): void {
     if (open.kind === "unproven" && open.answers >= open.needed) this.#admit(open);
     if (open.kind === "again" && open.untried.size === 0) this.#admit(open);
     if (open.kind !== "free") this.#hold(open);

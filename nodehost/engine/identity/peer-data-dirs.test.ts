@@ -152,7 +152,7 @@ test("an identity query is answered after its sender is recorded durably", async
   assert.equal(world.writes.length, 1, "the one refused is not remembered");
 });
 
-test("an identity query of a removed member, and what makes a member active", async () => {
+test("the answer to an identity query says whether the asker was removed, and whether this member is active", async () => {
   const world = new World();
   const membership = { lineage: 0, removed: new Set([3]) };
   world.resident = { replicaId: 1, raft: { membership } };

@@ -1,11 +1,11 @@
 /** Progress of a copy: bytes that have been taken, and the speed since it began or was resumed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CopyMeter } from "./snapshot-outbox.js";
+import { SnapshotTransferMeter } from "./snapshot-outbox.js";
 
-test("counts from where the transfer goes on, and only what was taken", async () => {
+test("progress counts from where a transfer resumes, and includes only the chunks that were consumed", async () => {
   let nowMs = 0;
-  const meter = new CopyMeter(() => nowMs);
+  const meter = new SnapshotTransferMeter(() => nowMs);
   async function* chunks(count: number): AsyncGenerator<Uint8Array> {
     for (let i = 0; i < count; i++) yield new Uint8Array(1_000);
   }

@@ -24,7 +24,7 @@ function sending() {
   return { pins, state, later };
 }
 
-test("the log is kept however long the snapshot takes, and then follows a member that gains", () => {
+test("entries are retained however long a snapshot transfer takes, and afterwards while the receiver's lag shrinks", () => {
   const { pins, state, later } = sending();
   assert.deepEqual([later(500, 0), later(1_000, 0)], [100, 100]);
   pins.sent(2);
@@ -46,7 +46,7 @@ test("a member that has caught up is forgotten, even if it never had the very la
   assert.deepEqual([boundAfterRoundOf(ELECTION_MS), boundAfterRoundOf(ELECTION_MS + 1)], [1_099, 1_000]);
 });
 
-test("a member that is slower than the writes loses the log", () => {
+test("entries are not retained for a member that is slower than the writes", () => {
   const { pins, state, later } = sending();
   later(1_000, 0);
   pins.sent(2);
@@ -54,7 +54,7 @@ test("a member that is slower than the writes loses the log", () => {
   assert.deepEqual(state.behind, ["the member is not catching up with the log"]);
 });
 
-test("nothing is kept after the end of the leadership, or when the log needs its room", () => {
+test("nothing is kept after the end of the leadership, or when the log needs the disk space", () => {
   const [deposed, crowded] = [sending(), sending()];
   deposed.pins.sent(2);
   deposed.state.isLeader = false;

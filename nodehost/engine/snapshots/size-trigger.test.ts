@@ -37,11 +37,11 @@ test("a setting that was given holds even if it equals the default, also after a
   assert.equal(await logAfter({ snapshotEntries: 10_000 }), "no snapshot");
 });
 
-test("the defaults that masters send count as left out", async () => {
+test("default values sent by the masters do not count as explicit settings", async () => {
   assert.equal(await logAfter({ snapshotEntries: 10_000, compactionOverhead: 1_000, managed: true }), "compacted");
 });
 
-test("a log that is read goes by the number of its entries", async () => {
+test("a log that has a reader is snapshotted by its number of entries, not by its size", async () => {
   assert.equal(await logAfter({}, (cluster) => cluster.host(0).getLogReader(SHARD)), "no snapshot");
   const query = (cluster: SimCluster) => cluster.world.until(cluster.host(0).queryRaftLog(SHARD, 1, 2, 100));
   assert.equal(await logAfter({}, query), "no snapshot");

@@ -36,7 +36,7 @@ interface Sending {
   index: Index;
   /** 0 if unknown. */
   totalBytes: number;
-  readonly meter: CopyMeter;
+  readonly meter: SnapshotTransferMeter;
 }
 
 /** The receiver had no disk space for the last snapshots, or the state machine is damaged. */
@@ -104,7 +104,11 @@ export class SnapshotOutbox {
       return;
     }
     this.#backoffs.delete(to);
-    const sending: Sending = { index: newest.index, totalBytes: 0, meter: new CopyMeter(this.#ports.env.now) };
+    const sending: Sending = {
+      index: newest.index,
+      totalBytes: 0,
+      meter: new SnapshotTransferMeter(this.#ports.env.now),
+    };
     this.#sending.set(to, sending);
     this.pins.sending(to, newest.index);
     const stream = (): Promise<void> => this.#stream(request, newest, sending);
@@ -207,7 +211,7 @@ export class SnapshotOutbox {
 }
 
 /** Measures how far a snapshot has been sent, and how fast. Costs one addition per chunk. */
-export class CopyMeter {
+export class SnapshotTransferMeter {
   readonly #now: Env["now"];
   #sentBytes = 0;
   /** An interrupted transfer resumes from this position. */
