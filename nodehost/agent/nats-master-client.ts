@@ -45,7 +45,10 @@ export interface NatsMasterClientOptions {
   readonly host: MasterClientHost;
   readonly deploymentId: number;
   readonly reportIntervalMs: number;
-  /** Called when a report is due before its time: a request has arrived, masters call, or the bus has connected. */
+  /**
+   * Called when a report should be sent ahead of schedule: a request has arrived, the masters have sent a roll call, or
+   * the bus has connected.
+   */
   readonly onPushed: () => void;
 }
 
@@ -82,7 +85,7 @@ export class NatsMasterClient implements IMasterClient {
   #waiting = new AbortController();
   /** Time since the last message of a master. It is counted in ticks, so that a stall of this process adds little. */
   #silentMs = 0;
-  /** The time limit of the last report, which is the report interval in force. */
+  /** The timeout of the last report, which equals the current report interval. */
   #intervalMs: number;
 
   constructor(options: NatsMasterClientOptions) {
@@ -95,7 +98,7 @@ export class NatsMasterClient implements IMasterClient {
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
-    // Masters that call the roll have not answered the last report, and will not.
+    // A roll call means that the masters have not answered the last report, and never will.
     const onRollCall = (): void => {
       this.#waiting.abort();
       this.#waiting = new AbortController();
@@ -215,7 +218,7 @@ export class NatsMasterClient implements IMasterClient {
     const requests = [...this.#queue.values()];
     this.#queue.clear();
     const { bus, host, deploymentId, env } = this.#options;
-    // A new shard then begins at the level in force.
+    // Wait until the feature level is stored, so that a new shard starts at the deployment's current level.
     if (requests.length > 0) await this.#levelStored;
     await Promise.all(
       requests.map(async (request) => {
@@ -236,7 +239,9 @@ export class NatsMasterClient implements IMasterClient {
     return decodeRegistryView(await bus.request(registryGetSubject(deploymentId), request, limit));
   }
 
-  /** Takes the addresses of all hosts, which replicas need to find each other, and the whole registry for clients. */
+  /**
+   * Passes on the addresses of all hosts, which replicas need to find each other, and the whole registry for clients.
+   */
   #learn(payload: Uint8Array): void {
     const { host } = this.#options;
     const view = decodeRegistryView(payload);

@@ -161,7 +161,7 @@ async function watchDirectory(
   await reserve.poll();
 }
 
-/** A new directory of a host with masters belongs to their deployment. */
+/** A host with masters and a new data directory asks the masters for its deployment id. */
 async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: Env): Promise<ExpectedIdentity> {
   const { hostId, deploymentId, master, mutualTls, dataDir } = options;
   if (deploymentId !== undefined || master === undefined) return { hostId, deploymentId };
