@@ -12,6 +12,7 @@ import type { HostChannel } from "./port.js";
 export function openChannel(address: string, access: Access): HostChannel {
   if (access.network !== undefined) return access.network.open(address);
   const client = new GrpcClient(address, access);
+  client.idleWhenUnused();
   const ownHost = access.ownHost?.address === address ? access.ownHost : undefined;
   return {
     get isConnected() {

@@ -2,6 +2,10 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
+import { connectivityState, Server, ServerCredentials } from "@grpc/grpc-js";
+import { reservedAddress } from "../../test/kit/hosts.js";
+import { connect } from "../wire/channel.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { MasterClient } from "../client/index.js";
@@ -85,4 +89,17 @@ test("the keepalive timeout restarts while data arrives", { timeout: HANG_MS }, 
   await eventually("the data has arrived", hasMoved);
   t.mock.timers.tick(1_000);
   assert.equal(extensions(), 1);
+});
+
+test("an unused channel stops dialling a host that is gone, and connects again when it is needed", async (t) => {
+  const address = await reservedAddress();
+  const client = new GrpcClient(address, new Access({}));
+  t.after(() => client.close());
+  client.idleWhenUnused();
+  assert.equal(await connect(client, HANG_MS), "refused");
+  await eventually("the channel is idle", () => client.getChannel().getConnectivityState(false) === connectivityState.IDLE);
+  const server = new Server();
+  t.after(() => server.forceShutdown());
+  await promisify(server.bindAsync.bind(server))(address, ServerCredentials.createInsecure());
+  await eventually("the host is reached", async () => (await connect(client, HANG_MS)) === "ready");
 });

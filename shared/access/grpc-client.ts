@@ -28,6 +28,8 @@ import type { Access } from "./client.js";
 import { type Pinging, pingWhileClosing } from "./closing-session.js";
 
 const CONNECT_MS = 10_000;
+/** See `idleWhenUnused`. */
+const UNUSED_MS = 3_000;
 /** Less than this between two looks may be the pings and settings of a proxy whose host is dead. */
 const MOVED_BYTES_MIN = 1024;
 /** Time between two looks at the line while a keepalive waits for its answer. */
@@ -59,6 +61,15 @@ interface SubchannelPool {
   getOrCreateSubchannel(...parts: unknown[]): { readonly connector: Connector };
 }
 
+interface InternalChannel {
+  readonly subchannelPool: SubchannelPool;
+  readonly callCount: number;
+  /** `Date.now()` at the last call or request to connect. */
+  readonly lastActivityTimestamp: number;
+  /** Stops connecting and resolving the name, until the next call. */
+  enterIdle(): void;
+}
+
 export class GrpcClient extends Client {
   /** The open sockets, with their counters at the last look. */
   readonly #sockets = new Map<Socket, Counters>();
@@ -70,8 +81,7 @@ export class GrpcClient extends Client {
     const { credentials, options: own, identity } = access.channel(address);
     const interceptors = identity === undefined ? [] : [reopenAfterRenewal(identity)];
     super(address, credentials, { ...CHANNEL_OPTIONS, ...own, interceptors });
-    const channel = this.getChannel() as unknown as { internalChannel: { subchannelPool: SubchannelPool } };
-    const pool = channel.internalChannel.subchannelPool;
+    const pool = this.#internal.subchannelPool;
     const create = pool.getOrCreateSubchannel.bind(pool);
     pool.getOrCreateSubchannel = (...parts) => {
       const subchannel = create(...parts);
@@ -87,6 +97,28 @@ export class GrpcClient extends Client {
       };
       return subchannel;
     };
+  }
+
+  get #internal(): InternalChannel {
+    return (this.getChannel() as unknown as { internalChannel: InternalChannel }).internalChannel;
+  }
+
+  /**
+   * From now on, a channel that cannot connect stops dialling when nobody uses it, and the next call connects again.
+   * Otherwise grpc-js would dial a host that has left the deployment twice a second.
+   */
+  idleWhenUnused(): void {
+    const [channel, internal] = [this.getChannel(), this.#internal];
+    const state = channel.getConnectivityState(false);
+    if (state === connectivityState.SHUTDOWN) return;
+    const check = (): void => {
+      if (internal.callCount === 0 && Date.now() - internal.lastActivityTimestamp >= UNUSED_MS) internal.enterIdle();
+    };
+    const timer = state === connectivityState.TRANSIENT_FAILURE ? setInterval(check, UNUSED_MS / 3).unref() : undefined;
+    channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => {
+      clearInterval(timer);
+      this.idleWhenUnused();
+    });
   }
 
   get isConnected(): boolean {
