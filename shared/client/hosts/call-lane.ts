@@ -6,7 +6,7 @@
  * their expected wait is short.
  */
 import type { ShardId } from "../../types/ids.js";
-import { OverloadPeriod } from "./overload-period.js";
+import { OverloadPeriod } from "../../overload-period.js";
 import { GRACE_MS } from "./timing.js";
 
 /**

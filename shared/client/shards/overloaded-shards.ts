@@ -5,7 +5,7 @@
  * has not helped, the overload is real, and retries would only delay the same error. The host's rejections are then final.
  */
 import type { ShardId } from "../../types/ids.js";
-import { OverloadPeriod } from "../hosts/overload-period.js";
+import { OverloadPeriod } from "../../overload-period.js";
 
 /** One of many clients calls a shard only now and then, and must not forget the overload between two calls. */
 const REMEMBERED_TIMEOUTS = 2;

@@ -5,12 +5,14 @@
  * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. After a rejection,
  * the backlog is overloaded for half a timeout, and accepts only short waits.
  */
+import { OverloadPeriod } from "../../overload-period.js";
 
 /** The pace is the median of this many intervals, so one election or one slow call does not change it. */
 const INTERVALS = 5;
 /** No overload begins before the oldest call has waited for this share of its timeout. */
 const OBSERVED_SHARE = 0.25;
-const OVERLOAD_WAIT_SHARE = 0.1;
+/** The share of its timeout that a call may wait under overload. */
+export const OVERLOAD_WAIT_SHARE = 0.1;
 
 export interface TimedCall {
   readonly timeoutMs: number;
@@ -26,8 +28,7 @@ export class Backlog<Call extends TimedCall> {
   #intervals: number[] = [];
   #repliedMs: number | undefined;
   #msPerCall = 0;
-  #overloadEndMs = 0;
-  #rejectedTimeoutMs = 0;
+  readonly #overload = new OverloadPeriod(0.5);
 
   constructor(object: string) {
     this.object = object;
@@ -45,7 +46,7 @@ export class Backlog<Call extends TimedCall> {
   /** True if a new call would wait too long. It then counts as rejected. */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const waitMs = this.calls.size * this.#msPerCall;
-    const isTooLong = this.#isOverloaded(timeoutMs, nowMs)
+    const isTooLong = this.#overload.covers(timeoutMs, nowMs)
       ? waitMs > OVERLOAD_WAIT_SHARE * timeoutMs
       : waitMs > timeoutMs && this.#hasLasted(nowMs);
     return isTooLong && this.#noteRejection(timeoutMs, nowMs);
@@ -53,7 +54,7 @@ export class Backlog<Call extends TimedCall> {
 
   /** True if a waiting call would not be answered in time. Sending it would only turn a rejection into an unknown outcome. */
   rejectsLate(call: Call, nowMs: number): boolean {
-    const margin = this.#isOverloaded(call.timeoutMs, nowMs) ? 2 : 1;
+    const margin = this.#overload.covers(call.timeoutMs, nowMs) ? 2 : 1;
     const isLate = this.#hasLasted(nowMs) && nowMs + margin * (this.sent + 1) * this.#msPerCall >= call.endMs;
     return isLate && this.#noteRejection(call.timeoutMs, nowMs);
   }
@@ -63,14 +64,8 @@ export class Backlog<Call extends TimedCall> {
     return oldest !== undefined && oldest.endMs - nowMs < (1 - OBSERVED_SHARE) * oldest.timeoutMs;
   }
 
-  /** Callers with short timeouts must not cost patient callers their burst. */
-  #isOverloaded(timeoutMs: number, nowMs: number): boolean {
-    return nowMs < this.#overloadEndMs && timeoutMs <= this.#rejectedTimeoutMs;
-  }
-
   #noteRejection(timeoutMs: number, nowMs: number): true {
-    this.#rejectedTimeoutMs = timeoutMs;
-    this.#overloadEndMs = nowMs + timeoutMs / 2;
+    this.#overload.noteRejection(timeoutMs, nowMs);
     return true;
   }
 }

@@ -9,8 +9,8 @@ import { decode } from "./values.js";
 const TIMEOUT_MS = 30_000;
 const NOTHING = new Uint8Array(0);
 
-/** In each step of `stepMs`, every object answers one call. */
-function open(t: TestContext, stepMs: number) {
+/** In each step of `stepMs`, every object answers one call, but at most `objectsPerStep` objects do. */
+function open(t: TestContext, stepMs: number, objectsPerStep = Number.POSITIVE_INFINITY) {
   let nowMs = 0;
   t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(performance, "now", () => nowMs);
@@ -24,25 +24,26 @@ function open(t: TestContext, stepMs: number) {
     }
     assert.ok([...queues.values()].flat().length <= 64);
   };
-  const welcome = { openCalls: 64, messageBytes: 1_000, takesDates: true };
+  const welcome = { openCalls: 64, messageBytes: 100_000, takesDates: true };
   const calls = new Calls({ welcome, timeMs: 0, reason: "", flush } as unknown as Link);
-  const call = (key: string): void => {
+  const call = (key: string, args = NOTHING): void => {
     const one = { key, startMs: nowMs, tookMs: 0, result: "open", hasRun: false };
     const end = (result: string) => Object.assign(one, { result, tookMs: nowMs - one.startMs });
-    calls.call(made.push(one) - 1, { type: "room", key, name: "say", args: NOTHING }, TIMEOUT_MS, undefined).then(
+    calls.call(made.push(one) - 1, { type: "room", key, name: "say", args }, TIMEOUT_MS, undefined).then(
       () => end("ok"),
       ({ code, outcome }) => end(`${code} ${outcome}`),
     );
   };
-  const run = async (forMs: number, keysPerStep: readonly string[] = []): Promise<void> => {
+  const run = async (forMs: number, keysPerStep: readonly (string | undefined)[] = []): Promise<void> => {
     for (const endMs = nowMs + forMs; nowMs < endMs; await Promise.resolve()) {
-      for (const key of keysPerStep) call(key);
+      for (const key of keysPerStep) call(key ?? `key${made.length}`);
       nowMs += stepMs;
       t.mock.timers.tick(stepMs);
-      for (const id of [...queues.values()].flatMap((queue) => queue.shift() ?? [])) {
+      for (const id of [...queues.values()].filter(({ length }) => length > 0).slice(0, objectsPerStep).flatMap((queue) => queue.shift() ?? [])) {
         Object.assign(made[id] ?? {}, { hasRun: true });
         calls.onReply({ kind: "answer", id, value: NOTHING, refusal: undefined });
       }
+      for (const [key, { length }] of queues) if (length === 0) queues.delete(key);
       flush();
     }
   };
@@ -72,3 +73,25 @@ for (const stepMs of [100, 400, 1_000]) {
     }
   });
 }
+
+test("an overload that is spread over many objects is rejected early, and wastes no work once it has lasted", async (t) => {
+  const { made, run } = open(t, 200, 6);
+  await run(3 * TIMEOUT_MS, new Array(18).fill(undefined));
+  await run(TIMEOUT_MS / 4);
+  const lasting = made.filter(({ startMs }) => startMs > 2 * TIMEOUT_MS);
+  assert.ok(lasting.filter(({ result }) => result === "ok").length >= (0.9 * lasting.length) / 3, "goodput");
+  for (const { result, tookMs } of lasting.filter(({ result }) => result !== "ok")) {
+    assert.equal(result, "DL_ERR_SYSTEM_BUSY rejected");
+    assert.ok(tookMs <= 0.15 * TIMEOUT_MS, `rejected after ${tookMs} ms`);
+  }
+});
+
+test("small calls pass an upload, except those to an object that has a waiting large call", async (t) => {
+  const { made, call, run } = open(t, 100, 8);
+  for (let i = 0; i < 400; i++) call(`file${i}`, new Uint8Array(40_000));
+  for (const key of ["file399", "other"]) call(key);
+  await run(6_000);
+  assert.deepEqual(new Set(made.map(({ result }) => result)), new Set(["ok"]));
+  const [upload = 0, after = 0, other = 0] = made.slice(-3).map(({ tookMs }) => tookMs);
+  assert.ok(after > upload && other < upload / 4, `${[upload, after, other]}`);
+});

@@ -6,9 +6,10 @@
  * answer at that time. `confirmed` never includes a call that may be sent again.
  */
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
-import { Backlog } from "./backlog.js";
+import { OverloadPeriod } from "../../overload-period.js";
+import { Backlog, OVERLOAD_WAIT_SHARE } from "./backlog.js";
 import type { Link } from "./link.js";
-import { type Answer, type CallRequest, type Failure, type Invocation, LATE_MS } from "./protocol.js";
+import { type Answer, type CallRequest, extraMessagesOf, type Failure, type Invocation, LATE_MS } from "./protocol.js";
 import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
 import { encode } from "./values.js";
 
@@ -16,7 +17,7 @@ import { encode } from "./values.js";
 const CORRECTIONS_MAX = 3;
 /** This share of the server's `openCalls` is reserved for objects without an open call, so hot objects cannot block them. */
 const RESERVED_SHARE = 1 / 8;
-const OVERLOADED = "more calls wait for this object than it can answer within their timeout";
+const OVERLOADED = "more calls wait than can be answered within their timeout";
 
 interface Call {
   readonly id: number;
@@ -43,6 +44,11 @@ export class Calls {
   readonly #sent = new Map<number, Backlog<Call>>();
   /** By object. A backlog exists while it has calls in `#open` or `#sent`. */
   readonly #backlogs = new Map<string, Backlog<Call>>();
+  /** Begins when a call times out in `#waiting`. That also detects an overload that is spread over many objects. */
+  readonly #overload = new OverloadPeriod(0.5);
+  #answers = 0;
+  /** How many small calls may still pass the waiting large ones. They get as much of the rate as the last large call. */
+  #passes = 0;
 
   constructor(link: Link) {
     this.#link = link;
@@ -61,8 +67,12 @@ export class Calls {
     this.#backlogs.set(object, backlog);
     return new Promise((resolve, reject) => {
       const abort = (): void => fail(call, call.attempts > 0 ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED");
+      const answersBefore = this.#answers;
       const timer = setTimeout(() => {
-        const { reason } = this.#link;
+        const { reason, welcome } = this.#link;
+        // During an outage calls time out too, but the queue does not advance.
+        if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
+          this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
       }, timeoutMs);
       const settle = (result: Answer | OpError): void => {
@@ -100,7 +110,7 @@ export class Calls {
     const { welcome, timeMs } = this.#link;
     for (let call = this.#nextWaiting(); call !== undefined; call = this.#nextWaiting()) {
       this.#waiting.delete(call);
-      if (call.attempts === 0 && call.backlog.rejectsLate(call, performance.now())) {
+      if (call.attempts === 0 && this.#isTooLate(call, performance.now())) {
         fail(call, "DL_ERR_SYSTEM_BUSY", OVERLOADED);
         continue;
       }
@@ -116,6 +126,7 @@ export class Calls {
       }
       const sizeError = sizeErrorOf(bytes, welcome);
       if (sizeError === undefined) {
+        this.#passes = extraMessagesOf(invocation.args.length) || this.#passes - 1;
         call.attempts += 1;
         call.backlog.sent += 1;
         this.#sent.set(id, call.backlog);
@@ -126,10 +137,30 @@ export class Calls {
     return undefined;
   }
 
+  #isTooLate(call: Call, nowMs: number): boolean {
+    const { timeoutMs, endMs, backlog } = call;
+    if (!this.#overload.covers(timeoutMs, nowMs) || endMs - nowMs > (1 - OVERLOAD_WAIT_SHARE) * timeoutMs)
+      return backlog.rejectsLate(call, nowMs);
+    this.#overload.noteRejection(timeoutMs, nowMs);
+    return true;
+  }
+
+  /** The first small call that does not have to follow a large call to the same object. */
+  #firstSmall(): Call | undefined {
+    const blocked = new Set<Backlog<Call>>();
+    for (const call of this.#waiting) {
+      if (extraMessagesOf(call.invocation.args.length) > 0) blocked.add(call.backlog);
+      else if (!blocked.has(call.backlog)) return call;
+    }
+    return undefined;
+  }
+
   #nextWaiting(): Call | undefined {
     const max = this.#link.welcome?.openCalls ?? 0;
-    if (this.#sent.size < max * (1 - RESERVED_SHARE)) return firstOf(this.#waiting);
     if (this.#sent.size >= max) return undefined;
+    const small = this.#passes > 0 ? this.#firstSmall() : undefined;
+    if (this.#sent.size < max * (1 - RESERVED_SHARE)) return small ?? firstOf(this.#waiting);
+    if (small?.backlog.sent === 0) return small;
     for (const { sent, calls } of this.#backlogs.values()) if (sent === 0) return firstOf(calls);
     return undefined;
   }
@@ -145,6 +176,7 @@ export class Calls {
     this.#sent.delete(reply.id);
     backlog.onReply(performance.now());
     this.#forgetIfIdle(backlog);
+    if (reply.kind === "answer") this.#answers += 1;
     const call = this.#open.get(reply.id);
     if (call === undefined) return true;
     if (reply.kind === "answer") call.settle(reply);

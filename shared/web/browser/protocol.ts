@@ -163,6 +163,11 @@ export class Allowance {
 
   /** Counts a message. A large one leaves a debt. */
   spend(bytes: number): void {
-    this.#left -= 1 + Math.floor(bytes / COUNTED_BYTES);
+    this.#left -= 1 + extraMessagesOf(bytes);
   }
+}
+
+/** The number of further messages for which a large message counts. */
+export function extraMessagesOf(bytes: number): number {
+  return Math.floor(bytes / COUNTED_BYTES);
 }
