@@ -91,6 +91,11 @@ export class Health {
       "Calls that clients rejected while waiting for this host",
       client,
     );
+    this.#count(
+      "drumline_http_dropped_calls_total",
+      "HTTP calls that did not run because of overload, after their callers had disconnected",
+      meter.droppedHttpCalls,
+    );
     // An ordinary gauge would keep the series of a shard that has cooled.
     this.#parts.env.metrics.family?.({
       name: "drumline_overload_hot_shard",

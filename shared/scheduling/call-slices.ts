@@ -50,6 +50,9 @@ export class CallSlices {
   #isInSlice = false;
   /** When the next round was scheduled, moved forward by all slices since. Undefined if none is scheduled. */
   #scheduledMs: TimeMs | undefined;
+  #hasAccepted = false;
+  /** When the current series of skipped rounds began. */
+  #skippingSinceMs: TimeMs | undefined;
 
   constructor(env: Pick<Env, "now" | "timers">, silenceMaxMs: () => number = () => Number.POSITIVE_INFINITY) {
     this.now = env.now;
@@ -66,6 +69,15 @@ export class CallSlices {
   hasWaiting(shardId: ShardId): boolean {
     for (const queue of this.#waiting) if (queue.shardId === shardId) return true;
     return false;
+  }
+
+  /**
+   * Call it when a server has accepted a connection. The event loop accepts only one connection per round, so rounds of
+   * 20 ms would admit 50 callers per second. The others would wait in the kernel, where nobody can reject them. So the
+   * slices pause until a round accepts no connection, but for no longer than the host's budget.
+   */
+  onAccepted(): void {
+    this.#hasAccepted = this.#scheduledMs !== undefined;
   }
 
   /** Begins a slice, and returns the time at which it must end. It always has the full length, so batches stay large. */
@@ -109,6 +121,7 @@ export class CallSlices {
   }
 
   readonly #runRound = (): void => {
+    if (this.#skipsRound()) return void this.#timers.soon(this.#runRound);
     this.#resetBudgets();
     if (this.#waiting.size === 0) return;
     try {
@@ -121,6 +134,16 @@ export class CallSlices {
       if (this.#waiting.size > 0) this.#schedule();
     }
   };
+
+  #skipsRound(): boolean {
+    if (this.#hasAccepted) {
+      this.#hasAccepted = false;
+      this.#skippingSinceMs ??= this.now();
+      if (this.now() - this.#skippingSinceMs < this.#hostMs) return true;
+    }
+    this.#skippingSinceMs = undefined;
+    return false;
+  }
 
   /** The budgets grow with the host's other work, so that calls keep their share when rounds are long. */
   #resetBudgets(): void {

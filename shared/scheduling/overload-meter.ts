@@ -35,6 +35,8 @@ export class OverloadMeter {
   readonly rejected = { host: 0, client: 0 };
   /** The time that the calls of this host have spent in application code since its start. */
   applicationMs = 0;
+  /** HTTP calls that did not run because of overload, and whose callers had disconnected. */
+  droppedHttpCalls = 0;
   readonly #now: () => TimeMs;
   #seconds: readonly Second[] = [];
 

@@ -108,3 +108,16 @@ test("a query that has waited runs in the asynchronous context of its own caller
   caller.run("bob", round);
   assert.equal(await seen, "alice");
 });
+
+test("slices pause while connections are being accepted, but only for the host's budget", () => {
+  const { slices, work, round, queue } = host();
+  queue(1, 1_000);
+  const acceptingRound = (): number => {
+    work(4)();
+    slices.onAccepted();
+    return round();
+  };
+  assert.deepEqual([acceptingRound(), acceptingRound(), round() > 0], [0, 0, true]);
+  const hasRun = Array.from({ length: 40 }, () => acceptingRound() > 0);
+  assert.ok(hasRun.filter(Boolean).length >= 1 && hasRun.filter(Boolean).length <= 8, `${hasRun}`);
+});

@@ -7,6 +7,7 @@ import { type RequestOptions, request } from "node:https";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { connect as connectTls } from "node:tls";
 import { gzipSync } from "node:zlib";
 import { HostClient, MasterClient } from "../../../shared/client/index.js";
 import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
@@ -127,7 +128,7 @@ async function open(t: TestContext) {
     return `${response.statusCode} ${JSON.stringify(await json(response))}`;
   };
   for (const { apiAddress } of hosts) (await connect(apiAddress, { tls: options.mutualTls, ...PATIENT })).close();
-  return { ca, tokenFile, hosts, send, call };
+  return { ca, tokenFile, hosts, servers, send, call };
 }
 
 type Opened = Awaited<ReturnType<typeof open>>;
@@ -136,6 +137,7 @@ test("objects behind certificates and tokens", async (t) => {
   const opened = await open(t);
   await t.test("commands, queries and refusals as JSON, once for each Idempotency-Key", () => calls(opened));
   await t.test("an Idempotency-Key is one key in both forms, and stands for one call", () => keys(opened));
+  await t.test("a command runs although its caller closes the connection after sending it", () => sendAndClose(opened));
   await t.test("a wrong request gets its status and a remedy", () => wrongRequests(opened));
   await t.test("headers say what a client can do next", () => headers(opened));
   await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
@@ -244,6 +246,17 @@ async function calls({ call, ca }: Opened): Promise<void> {
     [await add("eve", "a"), await add("alice", "b"), await add("alice", "a")],
     ["200 2", "200 3", "200 1"],
   );
+}
+
+async function sendAndClose({ call, ca, servers }: Opened): Promise<void> {
+  const headers = `Host: localhost\r\nAuthorization: Bearer ${tokenOf("alice")}\r\nContent-Type: application/json`;
+  const text = `POST /main/account/alice3/add HTTP/1.1\r\n${headers}\r\nContent-Length: 3\r\n\r\n[1]`;
+  for (let i = 0; i < 10; i++) {
+    const port = Number(new URL(`https://${servers[i % 2]?.address}`).port);
+    const socket = connectTls({ host: "127.0.0.1", port, ca: readFileSync(ca.caFile) });
+    await once(socket.end(text).resume(), "close");
+  }
+  await eventually("all commands have run", async () => (await call("alice3/balance")) === "200 10");
 }
 
 async function keys({ call, hosts }: Opened): Promise<void> {

@@ -15,7 +15,7 @@ import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
 import { isRefusal } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { valueToJson } from "../../../shared/objects/json.js";
@@ -27,6 +27,8 @@ import { HostPeers } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
 import { findJson, followEvents, type ServerEvent } from "./data-requests.js";
 import { type Failure, failureOf, HttpError, RETRY_SECONDS } from "./failure.js";
+import { HangUps } from "./hang-ups.js";
+import { OpenCalls } from "./open-calls.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, readCall, targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
@@ -52,9 +54,6 @@ const KEEPALIVE_MS = 15_000;
 const IDLE_MS = 620_000;
 /** A request that has not arrived completely in this time gets 408. */
 const REQUEST_MS = 60_000;
-/** Maximum number of calls in progress, and the size of their arguments. */
-const CALLS_MAX = 1_024;
-const ARGUMENTS_BYTES_MAX = 64 * 1024 * 1024;
 const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
 /** Answers up to this size are not counted, because the limit of connections bounds their memory. */
@@ -93,8 +92,8 @@ class Gateway {
   readonly #peers: HostPeers;
   readonly #ids: CallIds;
   readonly #waiting: WaitingConnections;
-  #calls = 0;
-  #argumentBytes = 0;
+  readonly #open: OpenCalls;
+  readonly #hangUps: HangUps;
 
   constructor(host: ObjectHost, options: ServeObjectsOptions) {
     const { mutualTls, tokenFile } = host.options;
@@ -106,13 +105,19 @@ class Gateway {
     this.#peers = new HostPeers(host);
     this.#ids = new CallIds(() => host.time());
     this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
+    this.#open = new OpenCalls(host.slicer.calls.meter);
+    this.#hangUps = new HangUps(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);
   }
 
   createServer(): Server {
     const server: Server = this.#guard?.httpsServer() ?? createServer();
     server.keepAliveTimeout = IDLE_MS;
     server.requestTimeout = REQUEST_MS;
-    server.on(this.#guard === undefined ? "connection" : "secureConnection", (socket) => this.#waiting.add(socket));
+    server.on(this.#guard === undefined ? "connection" : "secureConnection", (socket) =>
+      // Each pipelined request may listen for the end of the connection.
+      this.#waiting.add(socket.setMaxListeners(0)),
+    );
+    server.on("connection", () => this.#host.slicer.calls.onAccepted());
     server.on("request", (request, response) => {
       const isWatch = request.method !== "POST" && /text\/event-stream/i.test(request.headers.accept ?? "");
       void this.#answer({ request, response, watch: isWatch ? new AbortController() : undefined });
@@ -162,33 +167,28 @@ class Gateway {
       const names = ignored.map(encodeURIComponent).join(", ").slice(0, WARNING_CHARS_MAX);
       addWarning(response, `parameters of the URL without effect: ${names}`);
     }
-    const counted = watch === undefined ? 1 : 0;
-    if (this.#calls + counted > CALLS_MAX) throw new OpError("DL_ERR_SYSTEM_BUSY", `${CALLS_MAX} requests are open`);
-    if (this.#argumentBytes + args.length > ARGUMENTS_BYTES_MAX) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `the open requests have ${this.#argumentBytes} bytes of arguments`);
-    }
-    this.#calls += counted;
-    this.#argumentBytes += counted * args.length;
+    const endRequest = watch === undefined ? this.#open.addRequest(args.length) : undefined;
+    let endCall: (() => void) | undefined;
     this.#waiting.beginCall(socket);
     try {
       const { shards, slots } = await this.#peers.connection();
-      const route = new Route(
-        shards,
-        this.#timeoutMs,
-        action === undefined ? { caller, needsSchema: true } : { caller },
-      );
+      const routeOf = (timeoutMs: number): Route =>
+        new Route(shards, timeoutMs, action === undefined ? { caller, needsSchema: true } : { caller });
       const shardId = await this.#shardOf(slots, keyspace, key);
       const call = { shardId, type, key, name, args, id: undefined, caller, needsSchema: true };
-      if (action !== undefined) await this.#serveData(read, { route, slots, call }, exchange);
+      if (watch === undefined) endCall = this.#open.addCall(call);
+      if (action !== undefined) await this.#serveData(read, { route: routeOf(this.#timeoutMs), slots, call }, exchange);
       else if (watch !== undefined)
-        await this.#stream({ request, response, watch }, answersOf(route, call, watch.signal));
+        await this.#stream({ request, response, watch }, answersOf(routeOf(this.#timeoutMs), call, watch.signal));
       else {
-        const json = valueToJson(returnedBy(await this.#call(route, call, request)) ?? null);
-        this.#send(exchange, { status: 200, json });
+        const answer = await this.#hangUps.call(shardId, socket, ({ timeoutMs, signal }) =>
+          this.#call(routeOf(timeoutMs), call, request, signal),
+        );
+        this.#send(exchange, { status: 200, json: valueToJson(returnedBy(answer) ?? null) });
       }
     } finally {
-      this.#calls -= counted;
-      this.#argumentBytes -= counted * args.length;
+      endCall?.();
+      endRequest?.();
       this.#waiting.endCall(socket);
     }
   }
@@ -205,10 +205,10 @@ class Gateway {
   }
 
   /** A GET has no call id, so it cannot run a command. */
-  #call(route: Route, call: ObjectCall, request: IncomingMessage): Promise<ObjectAnswer> {
-    if (request.method !== "POST") return route.call(call);
+  #call(route: Route, call: ObjectCall, request: IncomingMessage, signal?: AbortSignal): Promise<ObjectAnswer> {
+    if (request.method !== "POST") return route.call(call, signal);
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
-    return route.command(this.#ids, call.shardId, call, keys && { names: namesOf(call, keys) });
+    return route.command(this.#ids, call.shardId, call, { signal, names: keys && namesOf(call, keys) });
   }
 
   async #serveData(
@@ -261,7 +261,7 @@ class Gateway {
     const { signal } = watch;
     const leave = (): void => watch.abort();
     // A response that waits behind another one on its connection gets no event when that closes.
-    socket.setMaxListeners(0).once("close", leave);
+    socket.once("close", leave);
     const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
       for await (const event of events) {

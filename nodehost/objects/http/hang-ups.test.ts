@@ -1,0 +1,96 @@
+/** Callers that hang up, on a clock that the test moves. The test also decides how each call ends. */
+import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
+import { test } from "node:test";
+import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
+import { OpError } from "../../../shared/errors.js";
+import { HangUps } from "./hang-ups.js";
+
+const TIMEOUT_MS = 10_000;
+
+function open() {
+  const clock = { nowMs: 0 };
+  const meter = { droppedHttpCalls: 0 };
+  const hangUps = new HangUps(() => clock.nowMs, meter, TIMEOUT_MS);
+  const begin = (shardId = 1) => {
+    const connection = Object.assign(new EventEmitter(), { destroyed: false });
+    const sent = { timeoutMs: 0, settle: (_error?: OpError): void => {} };
+    const ended = hangUps
+      .call(shardId, connection, ({ timeoutMs, signal }) => {
+        return new Promise<void>((resolve, reject) => {
+          Object.assign(sent, { timeoutMs, settle: (error?: OpError) => (error ? reject(error) : resolve()) });
+          signal?.addEventListener("abort", () => reject(new OpError("DL_ERR_ABORTED")));
+        });
+      })
+      .then(
+        () => "answered",
+        ({ code }: OpError) => code,
+      );
+    return {
+      timeoutMs: sent.timeoutMs,
+      hangUp: () => Object.assign(connection, { destroyed: true }).emit("close"),
+      end(error?: OpError): Promise<string> {
+        sent.settle(error);
+        return ended;
+      },
+    };
+  };
+  /** Makes calls in turn that each end after 4 s. A caller hangs up after `waitMs`, or stays if that is undefined. */
+  const serve = async (waitsMs: readonly (number | undefined)[], error?: OpError): Promise<void> => {
+    for (const waitMs of waitsMs) {
+      const call = begin();
+      clock.nowMs += waitMs ?? 0;
+      if (waitMs !== undefined) call.hangUp();
+      clock.nowMs += 4_000 - (waitMs ?? 0);
+      await call.end(error);
+    }
+  };
+  return { clock, meter, begin, serve };
+}
+
+const times = <T>(count: number, ...items: T[]): T[] => Array.from({ length: count }, () => items).flat();
+
+test("sustained hang-ups set the timeout of their shard, for a limited time", async () => {
+  const { begin, serve } = open();
+  await serve(times(5, 3_000));
+  assert.equal(begin().timeoutMs, TIMEOUT_MS);
+  await serve([3_000]);
+  assert.deepEqual([begin().timeoutMs, begin(2).timeoutMs], [3_000, TIMEOUT_MS]);
+  await serve(times(15, undefined));
+  assert.equal(begin().timeoutMs, TIMEOUT_MS);
+});
+
+test("a shard that has become fast again forgets the timeout", async () => {
+  const { clock, begin, serve } = open();
+  await serve(times(6, 3_000));
+  clock.nowMs += 5_000;
+  assert.equal(begin().timeoutMs, TIMEOUT_MS);
+});
+
+for (const [who, waitsMs, error] of [
+  ["callers that send and close", times(20, 5), undefined],
+  ["a minority of impatient callers", times(10, 3_000, undefined, undefined), undefined],
+  ["hang-ups during an outage", times(20, 3_000), new OpError("DL_ERR_NOT_LEADER")],
+] as const) {
+  test(`${who} do not shorten the timeout`, async () => {
+    const { begin, serve, meter } = open();
+    await serve([undefined]);
+    await serve(waitsMs, error);
+    assert.deepEqual([begin().timeoutMs, meter.droppedHttpCalls], [TIMEOUT_MS, 0]);
+  });
+}
+
+test("a call is dropped and counted only if its caller gave up and its shard rejects calls", async () => {
+  const { clock, meter, begin, serve } = open();
+  await serve([undefined]);
+  const [closed, early, late, waiting, rejected] = [begin(), begin(), begin(), begin(), begin()];
+  closed.hangUp();
+  clock.nowMs += 1_000;
+  early.hangUp();
+  late.hangUp();
+  await begin(2).end(new BacklogError());
+  assert.equal(await early.end(), "answered");
+  await rejected.end(new BacklogError());
+  assert.deepEqual([await late.end(), await closed.end(), await waiting.end()], ["DL_ERR_ABORTED", "answered", "answered"]);
+  assert.equal(meter.droppedHttpCalls, 1);
+});

@@ -1,0 +1,156 @@
+/**
+ * Learns the timeout of HTTP callers from their hang-ups, because a request does not say how long its caller waits.
+ *
+ * If a shard keeps answering after most callers have left, its calls get the time for which those callers waited. The
+ * ordinary load shedding then rejects the excess early. Only answered calls count, so an outage teaches nothing.
+ *
+ * Invariant: a caller may send a command and close the connection on purpose. So a hang-up cancels a call only while its
+ * shard rejects calls for overload, and only if the caller had waited for the answer.
+ */
+import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
+import { hasReason, isOpError } from "../../../shared/errors.js";
+import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
+import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
+
+/** A call that takes this long is slow. A caller that leaves sooner did not want the answer. */
+const SLOW_MS = 250;
+/** A shard is forgotten when it has had no slow call and no rejection for this long. */
+const FORGET_MS = 5_000;
+/** Hang-ups are sustained if there are this many, over this time. */
+const SUSTAINED = { hangUps: 5, ms: 1_000 };
+/** A learned timeout prevents the hang-ups that would confirm it. It must expire, because the callers may have changed. */
+const LEARNED_MS = 60_000;
+/** A shorter timeout would fail the calls of patient callers on an ordinary slow commit. */
+const TIMEOUT_MIN_MS = 1_000;
+
+export interface CallerConnection {
+  readonly destroyed: boolean;
+  once(event: "close", listener: () => void): unknown;
+  off(event: "close", listener: () => void): unknown;
+}
+
+export interface CallLimit {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** A shard that has recently had slow or rejected calls. The calls of other shards need no listener and no signal. */
+class SlowShard {
+  forgetMs: TimeMs = 0;
+  /** The open calls whose callers have hung up. */
+  readonly abandoned = new Set<AbortController>();
+  /** Since `#sinceMs`: how long each caller that hung up had waited, and how many others got a slow answer. */
+  #waitsMs: number[] = [];
+  #patientCallers = 0;
+  #sinceMs: TimeMs = 0;
+  #learned: { readonly timeoutMs: number; readonly untilMs: TimeMs } | undefined;
+
+  timeoutAt(nowMs: TimeMs): number {
+    return this.#learned !== undefined && nowMs < this.#learned.untilMs
+      ? this.#learned.timeoutMs
+      : Number.POSITIVE_INFINITY;
+  }
+
+  onAnswerInTime(): void {
+    this.#patientCallers += 1;
+    // A few impatient callers must not shorten the timeout of the others.
+    if (this.#patientCallers > this.#waitsMs.length) this.#restart();
+  }
+
+  onAnswerAfterHangUp(waitedMs: number, nowMs: TimeMs): void {
+    if (this.#waitsMs.push(waitedMs) === 1) this.#sinceMs = nowMs;
+    if (this.#waitsMs.length < SUSTAINED.hangUps || nowMs - this.#sinceMs < SUSTAINED.ms) return;
+    const medianMs = this.#waitsMs.sort((a, b) => a - b)[this.#waitsMs.length >> 1] ?? waitedMs;
+    this.#learned = { timeoutMs: Math.max(TIMEOUT_MIN_MS, Math.floor(medianMs)), untilMs: nowMs + LEARNED_MS };
+    this.#restart();
+  }
+
+  #restart(): void {
+    this.#waitsMs = [];
+    this.#patientCallers = 0;
+  }
+}
+
+export class HangUps {
+  readonly #now: () => TimeMs;
+  readonly #meter: Pick<OverloadMeter, "droppedHttpCalls">;
+  readonly #timeoutMs: number;
+  readonly #shards = new Map<ShardId, SlowShard>();
+
+  /** No call gets more than `timeoutMs`. */
+  constructor(now: () => TimeMs, meter: Pick<OverloadMeter, "droppedHttpCalls">, timeoutMs: number) {
+    this.#now = now;
+    this.#meter = meter;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Makes a call for the caller on `connection`. A call that is canceled before it was sent fails with DL_ERR_ABORTED. */
+  async call<T>(shardId: ShardId, connection: CallerConnection, send: (limit: CallLimit) => Promise<T>): Promise<T> {
+    const startMs = this.#now();
+    const shard = this.#slowShard(shardId, startMs);
+    try {
+      const answer = await (shard === undefined
+        ? send({ timeoutMs: this.#timeoutMs, signal: undefined })
+        : this.#callSlowShard(shard, connection, send));
+      if (this.#now() - startMs >= SLOW_MS) this.#markSlow(shardId);
+      return answer;
+    } catch (error) {
+      if (connection.destroyed && wasShed(error)) this.#meter.droppedHttpCalls += 1;
+      if (isOverload(error)) {
+        const { abandoned } = this.#markSlow(shardId);
+        for (const call of abandoned) call.abort();
+        abandoned.clear();
+      }
+      throw error;
+    }
+  }
+
+  async #callSlowShard<T>(
+    shard: SlowShard,
+    connection: CallerConnection,
+    send: (limit: CallLimit) => Promise<T>,
+  ): Promise<T> {
+    const startMs = this.#now();
+    const call = new AbortController();
+    let waitedMs = 0;
+    const onClose = (): void => {
+      waitedMs = this.#now() - startMs;
+      if (waitedMs >= SLOW_MS) shard.abandoned.add(call);
+    };
+    connection.once("close", onClose);
+    try {
+      const answer = await send({ timeoutMs: Math.min(this.#timeoutMs, shard.timeoutAt(startMs)), signal: call.signal });
+      const nowMs = this.#now();
+      if (waitedMs >= SLOW_MS) shard.onAnswerAfterHangUp(waitedMs, nowMs);
+      else if (!connection.destroyed && nowMs - startMs >= SLOW_MS) shard.onAnswerInTime();
+      return answer;
+    } finally {
+      connection.off("close", onClose);
+      shard.abandoned.delete(call);
+    }
+  }
+
+  #slowShard(shardId: ShardId, nowMs: TimeMs): SlowShard | undefined {
+    const shard = this.#shards.get(shardId);
+    if (shard === undefined || nowMs < shard.forgetMs) return shard;
+    this.#shards.delete(shardId);
+    return undefined;
+  }
+
+  #markSlow(shardId: ShardId): SlowShard {
+    const shard = this.#shards.get(shardId) ?? new SlowShard();
+    this.#shards.set(shardId, shard);
+    shard.forgetMs = this.#now() + FORGET_MS;
+    return shard;
+  }
+}
+
+function isOverload(error: unknown): boolean {
+  return hasReason(error, "overloaded") || (error instanceof BacklogError && !error.isStalled);
+}
+
+/** True if a call has certainly not run, because of overload. */
+function wasShed(error: unknown): boolean {
+  if (!isOpError(error) || error.outcome !== "rejected") return false;
+  return error.code === "DL_ERR_SYSTEM_BUSY" || error.code === "DL_ERR_ABORTED";
+}
