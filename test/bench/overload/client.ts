@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { type Call, callFor, percentile, throughput } from "../workload/calls.js";
 import { serveParent, WorkloadProcess } from "../workload/child.js";
-import { connectKeyspace, type Keyspace, PATIENT } from "../workload/deployment.js";
+import { PATIENT } from "../workload/deployment.js";
 import type { Observation } from "./observer.js";
 import { findRecoveryMs, OpenLoop, type Period } from "./open-loop.js";
 import type { OverloadResult, Step } from "./report.js";
-import { findRow, type OverloadRow } from "./rows.js";
+import { findRow } from "./rows.js";
+import type { Target } from "./targets.js";
 
 export interface OverloadPlan {
   readonly id: string;
@@ -20,12 +21,6 @@ const LOADS = [NORMAL_LOAD, 1.5, 3];
 /** Hosts whose code V8 has not optimized yet would show only a fraction of their capacity. */
 const WARMUP_MS = 10_000;
 const RECOVERY_PERIOD_MS = 250;
-
-/** Each measured period calls its own range of objects, so their balances count exactly its applied commands. */
-async function countApplied({ account }: Keyspace, { objects }: OverloadRow, range: number): Promise<number> {
-  const balances = Array.from({ length: objects }, (_, at) => account(range * objects + at, PATIENT).balance(0));
-  return (await Promise.all(balances)).reduce((sum, balance) => sum + balance, 0);
-}
 
 function summarize(
   { durationMs, sent, completed, successMs, rejectionMs, errors, rssMiB }: Period,
@@ -49,14 +44,14 @@ function summarize(
 
 async function measure(
   { id, timeoutMs, measureMs }: OverloadPlan,
-  keyspace: Keyspace,
+  target: Target,
   observe: () => Promise<Observation>,
 ): Promise<OverloadResult> {
   const row = findRow(id);
   const callRange =
     (range: number, options = { timeoutMs }): Call =>
     (number) =>
-      row.call(keyspace.account(range * row.objects + (number % row.objects), options));
+      target.call(range, number, options.timeoutMs);
   await callFor(row.callers, WARMUP_MS, callRange(0, PATIENT));
   const capacity = throughput(await callFor(row.callers, measureMs, callRange(0, PATIENT)));
   const loop = new OpenLoop();
@@ -77,15 +72,17 @@ async function measure(
   await loop.drain(timeoutMs);
   const steps: Step[] = [];
   for (const [at, { period, observations, ...step }] of measured.entries()) {
-    const [before, { others, terms }] = await observations;
-    const applied = row.isQuery === true ? undefined : await countApplied(keyspace, row, at + 1);
-    steps.push({ ...step, ...summarize(period, applied), others, elections: terms - before.terms });
+    const [before, { others, terms, overloadNotes }] = await observations;
+    const applied = await target.countApplied?.(at + 1);
+    steps.push({ ...step, ...summarize(period, applied), others, overloadNotes, elections: terms - before.terms });
   }
   const { p50Ms, p99Ms } = steps[0] ?? assert.fail();
-  const { failingHosts, newReplicas } = await observe();
+  const { exitedHosts, failingHosts, newReplicas } = await observe();
   return {
     capacity,
     steps,
+    sharesBottleneck: row.hosts?.logBytesPerSecond !== undefined,
+    exitedHosts,
     failingHosts,
     newReplicas,
     recoveryMs: findRecoveryMs(afterwards, Math.max(2 * p50Ms, p99Ms)),
@@ -98,8 +95,8 @@ serveParent<OverloadPlan>(async (plan, { home, directory }) => {
     under: dirname(directory),
   });
   try {
-    const { addresses } = await observer.ask(plan);
-    return await measure(plan, await connectKeyspace(home, addresses, "main"), () => observer.ask(plan));
+    const { addresses, httpPorts } = await observer.ask(plan);
+    return await measure(plan, await findRow(plan.id).open({ home, addresses, httpPorts }), () => observer.ask(plan));
   } finally {
     await observer.stop();
   }

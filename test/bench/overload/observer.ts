@@ -13,24 +13,31 @@ const POLL_MS = 500;
 
 export interface Observation {
   readonly addresses: readonly string[];
+  readonly httpPorts: readonly number[];
+  /** How often `status` has named an overload since the previous observation. */
+  readonly overloadNotes: number;
   /** The calls to the other shards since the previous observation. */
   readonly others: Times;
   /** The sum of the Raft terms of the other shards. */
   readonly terms: number;
-  /** These two count from the start of the deployment. */
+  /** These three count from the start of the deployment. */
+  readonly exitedHosts: number;
   readonly failingHosts: number;
   readonly newReplicas: number;
 }
 
 async function startObserving(site: Site, id: string): Promise<() => Promise<Observation>> {
-  const { cluster, createKeyspace } = await deploy(site);
+  const { hosts: options, keyspace } = findRow(id);
+  const { cluster, addresses, httpPorts, createKeyspace } = await deploy(site, options);
   const { control } = cluster;
-  await createKeyspace("main", findRow(id).keyspace);
+  if (keyspace !== undefined) await createKeyspace("main", keyspace);
   const { account, client } = await createKeyspace("others", { shards: 3 });
   const otherIds = (await client.status()).map(({ shardId }) => shardId);
   const [failing, replicas] = [new Set<string>(), new Set<string>()];
+  let notes = 0;
   const poll = async (): Promise<number> => {
-    const [hosts, shards] = await Promise.all([control.hosts(PATIENT), control.shards(PATIENT)]);
+    const [hosts, shards, status] = await Promise.all([control.hosts(PATIENT), control.shards(PATIENT), control.detailed.status(PATIENT)]);
+    if (status.overloadNotes?.length) notes += 1;
     for (const { hostId, state } of hosts) if (state === "failing") failing.add(hostId);
     for (const shard of shards)
       for (const { replicaId } of shard.replicas) replicas.add(`${shard.shardId}/${replicaId}`);
@@ -39,15 +46,18 @@ async function startObserving(site: Site, id: string): Promise<() => Promise<Obs
   await poll();
   const initialReplicas = replicas.size;
   assert.ok(initialReplicas > 0);
-  const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
   // The spare host gives the masters a target for replacements. They balance replicas onto it only after five minutes.
   await cluster.startHosts(1);
   setInterval(poll, POLL_MS);
   let probes = 0;
   const load = new FixedLoad(PROBES_PER_SECOND, async () => void (await account(probes++ % 100).deposit(0)));
   return async () => {
+    const overloadNotes = notes;
+    notes = 0;
     const [others, terms] = await Promise.all([load.take(), poll()]);
-    return { addresses, others, terms, failingHosts: failing.size, newReplicas: replicas.size - initialReplicas };
+    const exitedHosts = cluster.hosts.length - cluster.liveHosts.length;
+    const newReplicas = replicas.size - initialReplicas;
+    return { addresses, httpPorts, overloadNotes, others, terms, exitedHosts, failingHosts: failing.size, newReplicas };
   };
 }
 

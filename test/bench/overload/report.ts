@@ -21,12 +21,17 @@ export interface Step {
   readonly rssMiB: number;
   readonly others: Times;
   readonly elections: number;
+  /** How often `status` named an overload during the measured period. */
+  readonly overloadNotes: number;
 }
 
 export interface OverloadResult {
   readonly capacity: number;
   readonly steps: readonly Step[];
   readonly recoveryMs: number;
+  /** The other shards wait for the same log, so their latency has no goal. */
+  readonly sharesBottleneck: boolean;
+  readonly exitedHosts: number;
   readonly failingHosts: number;
   readonly newReplicas: number;
 }
@@ -57,10 +62,12 @@ function listGoals(result: OverloadResult, timeoutMs: number): Goal[] {
     ["goodput / capacity", highest.goodput / result.capacity, "≥", 0.9],
     ["applied commands reported as failed, %", 100 * highest.appliedButFailed, "≤", 0.5],
     ["median time to a rejection / timeout", highest.rejectionMs / timeoutMs, "≤", 0.15],
-    ["p99 of other shards, ms", highest.others.p99Ms, "≤", 100],
+    ["p99 of other shards, ms", result.sharesBottleneck ? Number.NaN : highest.others.p99Ms, "≤", 100],
     ["failed calls of other shards", highest.others.failed, "≤", 0],
     ["elections of other shards", highest.elections, "≤", 0],
     ["back to normal latency, s", result.recoveryMs / 1_000, "≤", 2],
+    ["polls of status that name the overload", highest.overloadNotes, "≥", 1],
+    ["hosts that exited", result.exitedHosts, "≤", 0],
     ["hosts that became failing", result.failingHosts, "≤", 0],
     ["replicas replaced", result.newReplicas, "≤", 0],
     ["client memory at the end / after one timeout", highest.rssMiB / highest.earlierRssMiB, "≤", 1.5],

@@ -6,8 +6,9 @@ import { eventually } from "../../kit/wait.js";
 import { ACCOUNTS } from "../accounts/plan.js";
 import { privateMiB, usageOf } from "../accounts/usage.js";
 import { recordOf } from "../steady/subject.js";
-import { burst, type Call, callFor, randomText, throughput } from "../workload/calls.js";
-import { type Deployment, deploy, type Keyspace, PATIENT, type Site } from "../workload/deployment.js";
+import { burst, type Call, callFor, callWhile, percentile, randomText, throughput } from "../workload/calls.js";
+import { incrementOf } from "../workload/counter-app.js";
+import { connectCounter, type Deployment, deploy, type Keyspace, PATIENT, type Site } from "../workload/deployment.js";
 import type { Turn } from "./figures.js";
 import { evictStateFiles } from "./page-cache.js";
 
@@ -72,7 +73,7 @@ export async function diskWrites(site: Site): Promise<Turn> {
 }
 
 export async function distantWrites(site: Site): Promise<Turn> {
-  const { account } = await (await deploy(site, 60)).createKeyspace("main", { shards: SHARDS });
+  const { account } = await (await deploy(site, { roundTripMs: 60 })).createKeyspace("main", { shards: SHARDS });
   return async () => {
     const outcome = await callFor(2_048, 1_500, (number) => account(number % ACCOUNTS).deposit(0));
     return { perSecond: throughput(outcome), failed: outcome.failed };
@@ -87,6 +88,41 @@ export async function smallBurst(site: Site): Promise<Turn> {
 export async function largeBurst(site: Site): Promise<Turn> {
   const { account } = await (await deploy(site)).createKeyspace("main", { shards: SHARDS });
   return burstTurn(400, (number) => account(number).depositWithNote(randomText(100_000)));
+}
+
+/** Each command waits for 6 s of its default timeout of 10 s. */
+export async function workerPool(site: Site): Promise<Turn> {
+  const { account } = await (await deploy(site)).createKeyspace("main", { shards: 1 });
+  return async () => {
+    const outcome = await callWhile(
+      24,
+      (number) => number < 48,
+      (number) => account(number).deposit(250),
+    );
+    return { perSecond: throughput(outcome), failed: outcome.failed };
+  };
+}
+
+/** Small proposals go to the shard of an upload, which takes 6 s. The median is that of the small proposals. */
+export async function mixedSizes(site: Site): Promise<Turn> {
+  const { addresses } = await deploy(site, { hasCounter: true });
+  const { client, shardId } = await connectCounter(site.home, addresses);
+  const large = incrementOf(0, 40, 300_000);
+  return async () => {
+    let isUploading = true;
+    const latenciesMs: number[] = [];
+    const proposeSmall = async (): Promise<void> => {
+      await sleep(100);
+      const startMs = performance.now();
+      const proposal = client.propose(shardId, incrementOf(1, 0), { timeoutMs: 4_000 });
+      await proposal.finally(() => latenciesMs.push(performance.now() - startMs));
+    };
+    const small = callWhile(4, () => isUploading, proposeSmall);
+    const upload = await burst(150, () => client.propose(shardId, large, PATIENT));
+    isUploading = false;
+    const failed = upload.failed + (await small).failed;
+    return { perSecond: throughput(upload), medianMs: percentile(latenciesMs, 50), failed };
+  };
 }
 
 /** Each turn takes out another host while callers are active, and brings it back when all calls have finished. */

@@ -1,6 +1,6 @@
 /** The rows of the regression benchmark. test/bench/README.md describes them. */
 import type { Site } from "../workload/deployment.js";
-import { diskWrites, distantWrites, failover, hotWrites, largeBurst, scrub, smallBurst } from "./cluster-workloads.js";
+import { diskWrites, distantWrites, failover, hotWrites, largeBurst, mixedSizes, scrub, smallBurst, workerPool } from "./cluster-workloads.js";
 import { coldRows, embeddedBurst, watchLatency } from "./embedded-workloads.js";
 import type { Turn } from "./figures.js";
 
@@ -27,6 +27,8 @@ export const REGRESSION_ROWS: readonly RegressionRow[] = [
   { id: "burst-small", setUp: smallBurst, starts: 2, warmups: 1, turns: 5 },
   { id: "burst-large", setUp: largeBurst, starts: 1, warmups: 1, turns: 6 },
   { id: "burst-embedded", setUp: embeddedBurst, starts: 3, warmups: 0, turns: 3, execArgv: SMALL_HEAP },
+  { id: "worker-pool", setUp: workerPool, starts: 1, warmups: 0, turns: 2 },
+  { id: "mixed-sizes", setUp: mixedSizes, starts: 1, warmups: 0, turns: 3 },
   { id: "killed-host", setUp: (site) => failover(site, "SIGKILL"), starts: 1, warmups: 0, turns: 4 },
   { id: "frozen-host", setUp: (site) => failover(site, "SIGSTOP"), starts: 1, warmups: 0, turns: 3 },
   { id: "scrub", setUp: scrub, starts: 1, warmups: 0, turns: 3 },

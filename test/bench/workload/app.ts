@@ -14,7 +14,13 @@ function block(durationMs: number): void {
 export function defineApp({ defineObject, collection }: ObjectsModule) {
   const Account = defineObject("account", {
     initial: () => ({ balance: 0, note: "" }),
+    args: { depositOverHttp: [Number] },
     commands: {
+      /** HTTP needs a schema, whose check `deposit` should not pay for. */
+      depositOverHttp({ state }, workMs: number) {
+        block(workMs);
+        return ++state.balance;
+      },
       deposit({ state }, workMs: number) {
         block(workMs);
         return ++state.balance;

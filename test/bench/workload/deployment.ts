@@ -1,9 +1,11 @@
 /** A broker, a master and three hosts of one build, with default settings, and a client of the same build. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import type { HandleOptions, ObjectClient, ObjectHandle } from "../../../nodehost/objects.js";
+import type { ShardClient } from "../../../shared/client/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
@@ -31,8 +33,21 @@ export interface KeyspaceSettings {
   readonly storage?: ObjectStorage;
 }
 
+export interface DeployOptions {
+  /** Applies between the hosts, and between client and hosts. */
+  readonly roundTripMs?: number;
+  /** The bandwidth of each host's log. */
+  readonly logBytesPerSecond?: number;
+  /** Creates one shard of counter-app.ts. */
+  readonly hasCounter?: boolean;
+  readonly hasHttp?: boolean;
+}
+
 export interface Deployment {
   readonly cluster: LocalCluster;
+  /** The API addresses and HTTP ports of the first three hosts. */
+  readonly addresses: readonly string[];
+  readonly httpPorts: readonly number[];
   createKeyspace(name: string, settings: KeyspaceSettings): Promise<Keyspace>;
   spreadLeaders(): Promise<void>;
 }
@@ -43,8 +58,26 @@ export async function connectKeyspace(home: string, addresses: readonly string[]
   return { client, account: (number, options) => client.object<App["Account"]>("account", `a${number}`, options) };
 }
 
-/** The servers run until this process exits. `roundTripMs` applies between the hosts, and between client and hosts. */
-export async function deploy({ home, directory }: Site, roundTripMs = 0): Promise<Deployment> {
+export async function connectCounter(
+  home: string,
+  addresses: readonly string[],
+): Promise<{ readonly client: ShardClient; readonly shardId: number }> {
+  const clients: typeof import("../../../shared/client/index.js") = await import(exportOf(home, "drumline/client"));
+  const registry = await clients.ShardRegistry.open(addresses);
+  const { shardId } = await registry.waitFor({ app: "counter" }, PATIENT);
+  return { client: new clients.ShardClient(registry), shardId };
+}
+
+function variablesOf(home: string, logBytesPerSecond: number | undefined): Record<string, string> {
+  const variables = serverVariablesOf(home);
+  if (logBytesPerSecond === undefined) return variables;
+  const slowLog = new URL(`slow-log.js?bytesPerSecond=${logBytesPerSecond}`, import.meta.url);
+  return { ...variables, NODE_OPTIONS: `${variables["NODE_OPTIONS"] ?? ""} --import ${slowLog}` };
+}
+
+/** The servers run until this process exits. */
+export async function deploy({ home, directory }: Site, options: DeployOptions = {}): Promise<Deployment> {
+  const { roundTripMs = 0, logBytesPerSecond, hasCounter = false, hasHttp = false } = options;
   const objectsUrl = exportOf(home, "drumline/objects");
   const module = join(directory, "accounts.mjs");
   await writeFile(
@@ -55,6 +88,8 @@ export const { Account } = defineApp(objects);`,
   );
   const ports = { masters: await freePortTriples(1), hosts: await freePortTriples(HOSTS) };
   const flags = ["--app-module", module];
+  if (hasCounter) flags.push("--app-module", fileURLToPath(new URL("counter-app.js", import.meta.url)));
+  const httpPorts = await freePortTriples(hasHttp ? HOSTS : 0);
   if (roundTripMs > 0) {
     flags.push("--listen-host", DELAYED_HOST);
     for (const port of ports.hosts.flatMap((base) => [base, base + 1])) await delayPort(port, roundTripMs);
@@ -64,8 +99,8 @@ export const { Account } = defineApp(objects);`,
     ports,
     downAfterMs: DEFAULT_DOWN_AFTER_MS,
     program: join(home, "deploy", "drumline.cjs"),
-    hostProcess: { env: serverVariablesOf(home) },
-    hostFlags: () => flags,
+    hostProcess: { env: variablesOf(home, logBytesPerSecond) },
+    hostFlags: (host) => (host <= httpPorts.length ? [...flags, "--objects-port", `${httpPorts[host - 1]}`] : flags),
   });
   // A frozen host would not notice that its parent has exited. This must precede the removal of the directory.
   process.prependOnceListener("exit", () => cluster.kill());
@@ -76,8 +111,14 @@ export const { Account } = defineApp(objects);`,
   const countUp = async (): Promise<number> => (await control.hosts()).filter(({ state }) => state === "up").length;
   await eventually("all hosts are up", async () => (await countUp()) === HOSTS);
   const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
+  if (hasCounter) {
+    const shardId = await eventually("the shard", () => control.createShard({ app: "counter", key: "counter" }));
+    await control.waitForShards([shardId], PATIENT);
+  }
   return {
     cluster,
+    addresses,
+    httpPorts,
     spreadLeaders: () => spreadLeaders(addresses),
     async createKeyspace(keyspace, settings) {
       await eventually("the keyspace", () => control.createKeyspace(keyspace, { app: "accounts", ...settings }));
