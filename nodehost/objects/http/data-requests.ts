@@ -25,7 +25,7 @@ const REMOVED = "removed";
 export interface ServerEvent {
   /** Default: an event of the type "message". */
   readonly name?: string;
-  /** Its id. */
+  /** The id of the event. */
   readonly index: number | string;
   /** Without it, the event only sets the id with which an EventSource connects again. */
   readonly json?: string;
@@ -67,7 +67,7 @@ export async function findJson(
 }
 
 export interface Reader {
-  /** The header Last-Event-ID, with which an EventSource connects again. It takes the place of `after` and `last`. */
+  /** The header Last-Event-ID, which an EventSource sends when it reconnects. It overrides `after` and `last`. */
   readonly lastId: string | undefined;
   readonly onTail: () => void;
   /** The shard of the object, which changes with a split. */

@@ -6,7 +6,7 @@ import { type ErrorCode, type ErrorReason, isOpError, OpError } from "../../../s
 import { isRefusal } from "../../../shared/objects/define.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 
-/** Time after which a client should repeat a request that failed for a passing reason. */
+/** Time after which a client should repeat a request that failed for a transient reason. */
 export const RETRY_SECONDS = 1;
 
 /** An error for which HTTP has a status of its own. */
@@ -25,7 +25,7 @@ export interface Failure {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;
   readonly json: string;
-  /** The deployment is the reason, not the request or the application, so the same request may succeed later. */
+  /** The cause is in the deployment, not in the request or the application, so the same request may succeed later. */
   readonly isPassing: boolean;
 }
 

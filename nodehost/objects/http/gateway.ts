@@ -2,8 +2,8 @@
  * Objects over HTTP with JSON, and watches as server-sent events. Any host answers for all keyspaces: it checks the
  * caller as its gRPC API does, and calls the object's host in the caller's name.
  *
- * Invariant: a caller gains no rights. The calls show this host's certificate, so each one names its caller, and none
- * is an operation that bypasses `authorize`.
+ * Invariant: a caller gains no permissions. The calls present this host's certificate, so each one names its caller,
+ * and none is an operation that bypasses `authorize`.
  */
 
 import { once } from "node:events";
@@ -33,11 +33,11 @@ import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, readCall, targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
 
-/** Address, time limit and allowed pages of the HTTP server that `serveObjects` starts. */
+/** Address, timeout and allowed origins of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
   /** `host:port` to listen on; port 0 = any free port. */
   readonly address: string;
-  /** Time limit of a call, in milliseconds. Default 10,000. */
+  /** Timeout of a call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
   /** Further names that requests may have as `Host`, such as the public name of a proxy. */
   readonly hosts?: readonly string[] | undefined;
@@ -260,7 +260,8 @@ class Gateway {
     if (socket.destroyed) return;
     const { signal } = watch;
     const leave = (): void => watch.abort();
-    // A response that waits behind another one on its connection gets no event when that closes.
+    // A pipelined response that waits behind another one gets no event when the connection closes, so listen on the
+    // socket.
     socket.once("close", leave);
     const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
@@ -314,8 +315,8 @@ const EVENT_HEADERS = {
 };
 
 /**
- * Resolves when the reader has taken the server-sent event, so at most one waits for a reader that does not read. The
- * watch keeps only its newest answer. `json` is one line.
+ * Resolves when the socket has accepted the server-sent event, so at most one event waits for a reader that does not
+ * read. The watch keeps only its newest answer. `json` is one line.
  */
 async function sendEvent(
   response: ServerResponse,
@@ -342,7 +343,7 @@ function sendKeepalive(response: ServerResponse): void {
   if (response.headersSent && !response.writableNeedDrain) response.write(":\n\n");
 }
 
-/** Ends the stream. An EventSource then connects again, which it never does after another status than 200. */
+/** Ends the stream with status 200, because an EventSource never reconnects after any other status. */
 function sendFailure(response: ServerResponse, json: string): void {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
   if (response.writableNeedDrain) response.destroy();

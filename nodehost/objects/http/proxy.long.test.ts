@@ -1,4 +1,4 @@
-/** The HTTP port without certificates, as proxies, browsers and slow clients meet it. */
+/** Tests the HTTP port without certificates, with proxies, browsers and slow clients. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type IncomingMessage, type RequestOptions, request } from "node:http";

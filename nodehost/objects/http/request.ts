@@ -20,7 +20,7 @@ import { HttpError } from "./failure.js";
 const BODY_BYTES_MAX = 8 * LIMITS.objectArgumentBytesMax;
 export const METHODS = "GET, HEAD, POST";
 
-/** A path of ASCII without parameters, which needs no splitting. */
+/** An ASCII path without parameters, which needs no splitting. */
 const USUAL_PATH = /^\/[!->@-~]*$/;
 
 export interface HttpCall extends Message {
@@ -49,7 +49,7 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
   return { host, path, search };
 }
 
-/** `onBytes` is told the size of each part of the body that is kept, and at the end their negative sum. */
+/** `onBytes` is called with the size of each buffered part of the body, and at the end with their negative sum. */
 export async function readCall(
   request: IncomingMessage,
   { path, search }: Target,
@@ -109,7 +109,7 @@ function parametersOf(search: string): { readonly inUrl: string; readonly ignore
   const ignored = [...parameters.keys()].filter((name) => name !== "args" && !name.startsWith("_"));
   const [args = "", ...more] = parameters.getAll("args");
   if (more.length > 0) throw invalid("the URL has args more than once, expected one list: args=[1,2]");
-  // URLSearchParams puts U+FFFD in the place of bytes that are not UTF-8.
+  // URLSearchParams replaces bytes that are not UTF-8 with U+FFFD.
   if (args.split("\ufffd").length > search.split(/%ef%bf%bd/i).length) {
     throw invalid("args in the URL is not percent-encoded UTF-8; write a % as %25");
   }

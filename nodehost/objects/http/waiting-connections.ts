@@ -23,9 +23,9 @@ export class WaitingConnections {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #limits: WaitingLimits;
   readonly #mayLog: (kind: string) => boolean;
-  /** Calls in progress by open connection. There may be several, because a client need not wait for answers. */
+  /** The number of calls in progress on each open connection. A client can pipeline several requests. */
   readonly #calls = new Map<Connection, number>();
-  /** Both in the order in which they began to wait. */
+  /** `#waiting` and `#held` are ordered by when each connection began to wait. */
   readonly #waiting = new Set<Connection>();
   readonly #held = new Map<Connection, number>();
   #bytes = 0;
@@ -50,7 +50,7 @@ export class WaitingConnections {
       this.#held.delete(connection);
       return;
     }
-    // An upload waits since its first byte, however long the connection was idle before.
+    // An upload counts as waiting from its first byte, however long the connection was idle before.
     if (before === 0 && this.#waiting.delete(connection)) this.#waiting.add(connection);
     this.#held.set(connection, before + bytes);
     for (const longest of this.#held.keys()) {

@@ -19,7 +19,7 @@ export interface HostQuestion {
 /**
  * The caller must compare the ids in the answer, because another host may have the address by now. A host before
  * version 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED. Its answer
- * counts although it is outside the upgrade window, or `recover` would take a host that runs for a lost one.
+ * counts although it is outside the upgrade window, or `recover` would mistake a running host for a lost one.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");

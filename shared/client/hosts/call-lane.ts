@@ -10,7 +10,7 @@ import { OverloadPeriod } from "../../overload-period.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
- * The share of a timeout for which a lane observes its calls before it changes its verdict. An overload begins no sooner
+ * The share of a timeout for which a lane observes its calls before it changes its state. An overload begins no sooner
  * than the oldest call has waited this long, and ends when no call was rejected for this long.
  */
 const OBSERVED_SHARE = 0.5;

@@ -1,6 +1,6 @@
 /**
- * The client's side of a call stream. Calls made in the same turn of the event loop leave in one message, those of
- * objects as one block for each shard. CallQueue limits how many calls the host has at a time.
+ * The client's side of a call stream. Calls made in the same turn of the event loop are sent in one message, and
+ * calls of objects as one block for each shard. CallQueue limits how many calls the host has at a time.
  *
  * Invariants: a call that was not sent has no effect and ends `rejected`. A call that was sent and not answered ends
  * `unknown`, unless the host says that it did not accept it.
@@ -113,7 +113,7 @@ export class CallStream {
   );
   /** Calls that are sent and not answered, by id. */
   #open = new Map<number, SingleCall | CallBlock>();
-  /** The newest block of each shard, which takes calls until it leaves. */
+  /** The newest block of each shard, which accepts calls until it is sent. */
   readonly #lastBlocks = new Map<ShardId, CallBlock>();
   /** False for a host before 0.4. It gets no call of objects, because it would ignore the fields that it does not know. */
   #takesBlocks = false;

@@ -73,7 +73,7 @@ export class Connection {
   close(): void {
     if (this.isClosed) return;
     this.#closed.abort();
-    // An orderly end waits for the host.
+    // A graceful close would wait for the silent host.
     if (this.liveness.isSilent()) this.channel.destroy();
     else this.channel.close();
   }

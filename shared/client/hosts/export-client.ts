@@ -1,4 +1,4 @@
-/** The calls with which backups take exports from one host, and restores bring them there. They need role admin. */
+/** The calls with which backups fetch exports from one host, and restores upload them. They need role admin. */
 import { Access, type ClientAccess } from "../../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
@@ -14,7 +14,7 @@ export class ExportClient {
     this.#link = new HostLink(new Connection(address, Access.of(access)));
   }
 
-  /** Yields an export of the pinned state, or with `pinnedIndex` 0 of the present one. */
+  /** Yields an export of the pinned state, or of the current state if `pinnedIndex` is 0. */
   stream(
     shardId: ShardId,
     pinnedIndex: Index,
@@ -31,7 +31,7 @@ export class ExportClient {
     await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, limitOf(timeoutMs));
   }
 
-  /** Starts the first replica of a copy from its upload. */
+  /** Starts the first replica of a restored shard from its upload. */
   async import(
     request: Readonly<{
       shardId: ShardId;

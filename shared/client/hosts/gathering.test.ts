@@ -1,4 +1,4 @@
-/** When new calls wait for those under way. */
+/** When new calls wait for those in flight. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Gathering } from "./gathering.js";

@@ -17,7 +17,7 @@ export const GATHER_MAX_MS = 10;
 export const HANGING_MS = 100;
 
 export class Gathering {
-  /** The shortest latency in the last period that had answers, and in the present one. */
+  /** The shortest latency in the last period that had answers, and in the current period. */
   #shortestMs = 0;
   #shortestSinceMs = Number.POSITIVE_INFINITY;
   #hanging = 0;

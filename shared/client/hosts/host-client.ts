@@ -214,7 +214,7 @@ export class HostClient {
     });
   }
 
-  /** Like `callObject`, without a promise. The settler may get an error at once. @internal */
+  /** Like `callObject`, without a promise. The settler may get an error synchronously. @internal */
   sendObjectCall(
     call: ObjectCall,
     timeoutMs: number,
@@ -478,7 +478,7 @@ export class HostClient {
     };
   }
 
-  /** Makes the host keep the present state of an object shard until `close` is called. @internal */
+  /** Makes the host keep the current state of an object shard until `close` is called. @internal */
   async pinState(
     shardId: ShardId,
     { timeoutMs }: { readonly timeoutMs: number },
@@ -534,7 +534,7 @@ export class HostClient {
     };
   }
 
-  /** Has the host's replica read its data once for this mark, and returns how far that is. For scrubs. @internal */
+  /** Makes the host's replica read its data once for this mark, and returns the progress. For scrubs. @internal */
   async readDataAt(
     shardId: ShardId,
     index: Index,

@@ -15,7 +15,7 @@ import { HostFinder } from "./host-finder.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 
-/** What each address answers: a deployment, 0 for none, or nothing at once ("down") or ever ("silent"). */
+/** What each address answers: a deployment, or 0 for none. "down" fails immediately, and "silent" never answers. */
 type World = Record<string, number | "down" | "silent">;
 
 function finderOf(world: World, seeds = Object.keys(world)) {

@@ -1,9 +1,9 @@
 /**
  * Finds the hosts that a ShardRegistry may follow, and so decides which deployment a client talks to. Hosts are asked
- * together, so silent ones do not add up.
+ * concurrently, so the waits for silent hosts do not add up.
  *
  * Invariants:
- * - The first deployment is the one that most of the answering seeds name. A host that names none passes.
+ * - The first deployment is the one that most of the answering seeds name. A host that names none is accepted.
  * - The client moves to another one only if no host of its own answers, and most of all seeds name the same new one.
  */
 
@@ -13,7 +13,7 @@ import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-order.js";
 import { RESPONSE_MS } from "./timing.js";
 
-/** Hosts that are asked concurrently, beside the seeds. */
+/** How many hosts are asked concurrently, besides the seeds. */
 const GROUP_HOSTS = 16;
 
 export interface HostFinderOptions {
@@ -34,7 +34,7 @@ type Answers = Map<string, number>;
 export class HostFinder {
   readonly #seeds: readonly string[];
   readonly #options: HostFinderOptions;
-  /** The deployment of each stranger that a warning has named. */
+  /** The hosts of other deployments that a warning has named, each with its deployment. */
   readonly #warned: Answers = new Map();
   #deploymentId = 0;
 
@@ -135,7 +135,7 @@ export class HostFinder {
   }
 }
 
-/** The question to some hosts, and their answers so far. */
+/** One concurrent request to several hosts, and their answers so far. */
 class Survey {
   readonly answers: Answers = new Map();
   #open: number;

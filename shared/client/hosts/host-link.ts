@@ -163,7 +163,7 @@ export class HostLink {
       if (fate === "move" || fate === "fail") giveUp();
       else timer = env.timers.after(Math.min(POLL_MS, endMs - nowMs), check);
     };
-    // Only a caller with other hosts can leave before the limit.
+    // Only a caller that has other hosts can leave this one before the limit.
     let timer = env.timers.after(this.connection.leavesSilent ? Math.min(limitMs, SILENCE_MS) : limitMs, check);
     return () => timer.cancel();
   }
@@ -304,7 +304,7 @@ export interface ClientCallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The key of `CallLimit.parent` in the options of an attempt. It is a symbol, because applications cannot give it. */
+/** The key of `CallLimit.parent` in the options of an attempt. It is a symbol, so that applications cannot pass it. */
 export const PARENT = Symbol("parent");
 
 export interface AttemptOptions extends ClientCallOptions {

@@ -134,7 +134,7 @@ export class Liveness {
 
   #startTicks(): void {
     if (this.#timer !== undefined) return;
-    // Traffic from before the first tick says nothing about the present.
+    // Traffic from before the first tick may be arbitrarily old.
     this.#hadTraffic();
     this.#tickedMs = this.#env.now();
     this.#timer = this.#env.timers.every(TICK_MS, () => this.#tick());

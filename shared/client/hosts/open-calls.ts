@@ -17,7 +17,7 @@ const HOST_TIMEOUT_MAX_MS = 600_000;
 /** The share of its timeout that a call gives up in order to join a block. */
 const BLOCK_SHARE = 0.02;
 
-/** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
+/** The request of a call. The stream reduces its timeout by the time that it waits in the client. */
 export type Question = Omit<CallSent, "id">;
 
 export interface CallLimit {
@@ -247,13 +247,13 @@ export class CallBlock {
   readonly shardId: ShardId;
   /** By position. An answered call leaves a gap. */
   readonly calls: (PackedCall | undefined)[] = [];
-  /** When it left. */
+  /** When the block was sent. */
   sentMs = 0;
   #open = 0;
   /** The range of the calls' deadlines. The whole block gets the earliest one. */
   #earliestMs = Number.POSITIVE_INFINITY;
   #latestMs = Number.NEGATIVE_INFINITY;
-  /** Undefined once the block has left. */
+  /** Undefined once the block has been sent. */
   #packing: { readonly first: PackedCall; readonly packer: CallPacker } | undefined;
 
   constructor(first: PackedCall) {

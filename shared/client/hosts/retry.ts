@@ -3,7 +3,7 @@ import type { ErrorCode, OpError } from "../../errors.js";
 
 /**
  * Errors that every replica would return, because they are about the request itself or about replicated state. All
- * other refusals concern one host only.
+ * other rejections concern one host only.
  */
 const SAME_EVERYWHERE: readonly ErrorCode[] = [
   "DL_ERR_ABORTED",

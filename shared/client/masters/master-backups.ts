@@ -1,4 +1,4 @@
-/** `MasterClient.backups`: backups as operations, and the calls that copies from a backup need. */
+/** `MasterClient.backups`: backups as operations, and the calls that restore a keyspace from a backup. */
 
 import { isOpError, OpError } from "../../errors.js";
 import { pick } from "../../pick.js";
@@ -34,7 +34,7 @@ export interface ListedBackup {
   readonly masterId?: number;
 }
 
-/** A copy to make; see RestoreCopyRequest in proto/backups.proto. @internal */
+/** A keyspace to restore; see RestoreCopyRequest in proto/backups.proto. @internal */
 export interface CopyOrder {
   readonly name: string;
   readonly source: string;
@@ -73,7 +73,9 @@ export interface BackupPart {
   readonly manifest: string;
 }
 
-/** Begins, follows and lists backups, and resumes copies. All calls but `get` and `wait` need role admin. */
+/**
+ * Begins, follows and lists backups, and resumes restored keyspaces. All calls but `get` and `wait` need role admin.
+ */
 export class BackupCalls {
   readonly #link: MasterLink;
 
@@ -82,7 +84,7 @@ export class BackupCalls {
     this.#link = link;
   }
 
-  /** Begins a backup, which goes on without the caller. With `to: ""` it goes to the masters' `backupDir`. */
+  /** Begins a backup, which continues without the caller. With `to: ""` it goes to the masters' `backupDir`. */
   async begin(options: BackupOptions): Promise<BackupProgress> {
     const ask = this.#link.order(options, NAMES.backup);
     const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
@@ -114,8 +116,9 @@ export class BackupCalls {
   }
 
   /**
-   * Lists the backups in a directory of the masters, oldest first. Without one: those in the `backupDir` of each, and
-   * those that it has made or is making. The backups of a master that does not answer are left out.
+   * Lists the backups in a directory of the masters, oldest first. Without a directory, it lists the backups in each
+   * master's `backupDir`, and those that each master has made or is making. The backups of a master that does not
+   * answer are left out.
    */
   async list(directory = "", options?: ClientCallOptions): Promise<readonly ListedBackup[]> {
     return (await this.listWithGaps(directory, options)).backups;
@@ -134,12 +137,14 @@ export class BackupCalls {
     return { backups, unanswered: reply.unanswered };
   }
 
-  /** Lets the paused alarms and messages of a copy run. Resolves to a description of the effect. */
+  /** Lets the paused alarms and messages of a restored keyspace run. Resolves to a description of the effect. */
   resume(keyspace: string, options?: OrderOptions): Promise<readonly string[]> {
     return this.#resume(keyspace, "", options);
   }
 
-  /** Resumes a copy, and makes it the ordinary keyspace `name`. Resolves to a description of the effect. */
+  /**
+   * Resumes a restored keyspace, and makes it the ordinary keyspace `name`. Resolves to a description of the effect.
+   */
   async promote(keyspace: string, name: string, options?: OrderOptions): Promise<readonly string[]> {
     if (name === "") throw new OpError("DL_ERR_INVALID_ARGUMENT", "the new name of the keyspace is empty");
     return await this.#resume(keyspace, name, options);
@@ -161,13 +166,13 @@ export class BackupCalls {
     return found ? data : undefined;
   }
 
-  /** Begins or continues a copy, and with `finish` ends it if it is complete. @internal */
+  /** Begins or continues the restore of a keyspace, and with `finish` ends it if it is complete. @internal */
   async restoreCopy(
     order: CopyOrder,
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly CopyShard[]; readonly finished: boolean }> {
     const { firstSlots = [] } = order;
-    // Masters before 0.4 would ignore the slots and make equal ranges, but they refuse a copy of 0 shards.
+    // Masters before 0.4 would ignore the slots and make equal ranges, but they reject a request for 0 shards.
     const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : order.shards };
     const request = {
       ...order,

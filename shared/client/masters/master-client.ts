@@ -90,7 +90,7 @@ const DEFAULT_HOLD_MS = 600_000;
 export class MasterClient {
   /** Variants of the calls below that resolve to the masters' whole answer. */
   readonly detailed: DetailedMasterCalls;
-  /** Backups as operations, and copies from them. */
+  /** Backups as operations, and keyspaces that are restored from them. */
   readonly backups: BackupCalls;
   readonly #link: MasterLink;
 
@@ -166,7 +166,7 @@ export class MasterClient {
     return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
   }
 
-  /** Returns the members and placement of new shards whose creator does not give them. */
+  /** Returns the default members and placement of new shards. */
   async shardDefaults(options?: ClientCallOptions): Promise<ShardDefaults> {
     return await this.setShardDefaults({}, options);
   }
@@ -262,8 +262,8 @@ export class MasterClient {
   }
 
   /**
-   * Moves one replica to another host: a copy joins, then the replica leaves. Rejects with DL_ERR_UNSAFE if the quorum
-   * or the placement rules forbid it.
+   * Moves one replica to another host: a new replica joins, then the old one leaves. Rejects with DL_ERR_UNSAFE if the
+   * quorum or the placement rules forbid it.
    */
   async moveReplica(shard: ShardRef, options: MoveReplicaOptions): Promise<ReplicaMove> {
     return pick(await this.detailed.moveReplica(shard, options), "operationId", "plan");
@@ -364,7 +364,7 @@ export class MasterClient {
   }
 
   /**
-   * Brings back shards of which no member has data any more, from a backup that masters and hosts share. Resolves to a
+   * Restores shards whose members have all lost their data, from a backup that masters and hosts share. Resolves to a
    * description of the plan; `waitForShards` waits until all replicas run.
    */
   async restoreShards(options: RestoreShardsOptions): Promise<readonly string[]> {
@@ -427,8 +427,8 @@ export class MasterClient {
   }
 
   /**
-   * Gives the objects of a shard to two new shards. Its calls wait meanwhile. `waitForOperation` waits for the result. A
-   * repeated call names the same operation. Rejects with DL_ERR_UNSAFE if the pause would be long, and with
+   * Divides the objects of a shard between two new shards. Its calls wait meanwhile. `waitForOperation` waits for the
+   * result. A repeated call names the same operation. Rejects with DL_ERR_UNSAFE if the pause would be long, and with
    * DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
@@ -465,19 +465,19 @@ export class MasterClient {
     return (await this.detailed.deleteKeyspace(name, options)).deleted;
   }
 
-  /** Returns all hosts, also those that are down. */
+  /** Returns all hosts, including those that are down. */
   async hosts(options?: ClientCallOptions): Promise<readonly ManagedHost[]> {
     return (await this.detailed.hosts(options)).hosts;
   }
 
-  /** Resolves ids, beginnings of ids, names and Raft addresses of hosts to ids. Rejects with DL_ERR_HOST_NOT_FOUND. */
+  /** Resolves host ids, id prefixes, names and Raft addresses to ids. Rejects with DL_ERR_HOST_NOT_FOUND. */
   async hostIds(hosts: readonly string[], options?: ClientCallOptions): Promise<readonly string[]> {
     return await hostIdsOf(this.#link.ask(options), hosts);
   }
 
   /**
-   * Moves all members off these hosts, so that the hosts can be removed. A host is given by its id, the beginning of
-   * its id, or its Raft address. Resolves to a description of the plan; `waitForDrain` waits until it is done.
+   * Moves all members off these hosts, so that the hosts can be removed. A host is given by its id, a prefix of its id,
+   * or its Raft address. Resolves to a description of the plan; `waitForDrain` waits until it is done.
    */
   async drainHosts(hosts: readonly string[], options?: HostOrderOptions): Promise<readonly string[]> {
     return await this.#setHosts(hosts, { wanted: "draining" }, options);
@@ -561,15 +561,15 @@ export class MasterClient {
   }
 
   /**
-   * Changes the limits on the concurrent work of the masters, for example to slow repairs down at peak hours. Applies
-   * at once. Limits that are absent stay as they are. Resolves to all limits.
+   * Changes the limits on the concurrent work of the masters, for example to slow repairs down at peak hours. The
+   * change applies immediately. Limits that are omitted stay as they are. Resolves to all limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
     const ask = this.#link.order(options, NAMES.setting);
     checkOrder(this.#link.check, limits, NAMES.limits);
     let request = { limits, reset: options?.reset === true, ...orderOf(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
-      // The protocol takes 0 for "unchanged". A reset that names all other limits removes only the rate.
+      // In the protocol, 0 means "unchanged". So only a reset that names all other limits can remove the rate alone.
       const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
       request = { ...request, limits: { ...workLimitsOf(others), snapshotBytesPerSecond: 0 }, reset: true };
     }
@@ -600,7 +600,7 @@ export class MasterClient {
 
   /**
    * Cancels an operation, and holds its shard for `holdMs` (default ten minutes), so that the masters do not start it
-   * again at once. `canceled` is false if it had already ended.
+   * again immediately. `canceled` is false if it had already ended.
    */
   async cancelOperation(
     operationId: number,

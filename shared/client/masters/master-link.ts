@@ -25,7 +25,7 @@ export class MasterLink {
     this.timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
-  /** Throws DL_ERR_INVALID_ARGUMENT if the order would do something else than its options say. */
+  /** Throws DL_ERR_INVALID_ARGUMENT if the request would not do what its options say. */
   order(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
     checkOrder(this.check, options, names);
     return this.ask(options, names);
@@ -89,7 +89,7 @@ export async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
   throw invalid(`shard is ${shard}, expected an id or a name`);
 }
 
-/** Refuses an empty list, which the masters would take for all shards. */
+/** Rejects an empty list, which the masters would read as "all shards". */
 export async function idsOfShards(ask: Ask, shards: readonly ShardRef[] | undefined, all: string): Promise<ShardId[]> {
   if (shards?.length === 0) throw invalid(`shards is empty: name at least one shard, or leave it out to ${all}`);
   return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));

@@ -1,6 +1,6 @@
 /**
- * Checks the options of MasterClient. An order is refused if it would do something else than its options say. Other
- * fields that have no effect get a warning.
+ * Checks the options of MasterClient. A request that changes something is rejected if it would not do what its options
+ * say. Other fields that have no effect get a warning.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
 import { invalid } from "../../input/arguments.js";
@@ -79,7 +79,7 @@ const SWITCHES: ReadonlySet<string> = new Set([
   "failFast",
 ]);
 
-/** The lowest value of each count. Where it is 1, the protocol would take 0 for a value that is not given. */
+/** The lowest value of each count. Where it is 1, the protocol would read 0 as "not given". */
 const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
@@ -113,7 +113,7 @@ export function checkOrder(check: OptionCheck, options: object | undefined, name
   checkQuery(check, options, names);
 }
 
-/** Digits in a string pass, as they come from variables. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Accepts a string of digits too, as it comes from an environment variable. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkCount(name: string, value: unknown, least: number): void {
   const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
   if (value === undefined || value === null || (isSafeUint(number) && number >= least)) return;
@@ -122,7 +122,7 @@ export function checkCount(name: string, value: unknown, least: number): void {
   );
 }
 
-/** A misspelt field would select more shards than it names. Throws DL_ERR_INVALID_ARGUMENT. */
+/** A misspelled field would select more shards than were meant. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkSelection(check: OptionCheck, selection: ShardSelection): void {
   const given = new Set(Object.entries(selection).flatMap(([name, value]) => (value === undefined ? [] : name)));
   const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));

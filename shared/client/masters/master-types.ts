@@ -19,7 +19,7 @@ export interface ShardWish {
   readonly place?: readonly string[];
 }
 
-/** Members and placement of new shards whose creator does not give them. */
+/** The default members and placement of new shards. */
 export type ShardDefaults = Required<Omit<ShardWish, "name">>;
 
 /** Options of `createShard`. */
@@ -71,7 +71,7 @@ export interface ChangeShardOptions extends ShardWish, OrderOptions {
 
 /** Options of `moveReplica`. */
 export interface MoveReplicaOptions extends OrderOptions {
-  /** The host of the replica, and the one that it moves to: an id, the beginning of one, or a Raft address. */
+  /** The replica's current host and its new host. Each is an id, a prefix of an id, or a Raft address. */
   readonly from: string;
   readonly to: string;
   /** Accepts a host that shares a machine, a zone or a label with more members. Default false. */
@@ -80,9 +80,9 @@ export interface MoveReplicaOptions extends OrderOptions {
 
 /** Limits on the concurrent work of the masters, and on the rate of snapshot transfers. */
 export interface WorkLimits {
-  /** Copies of replicas in the deployment, for repairs and for balance. Default 64. */
+  /** Replicas that are copied concurrently in the deployment, for repairs and for balancing. Default 64. */
   readonly copies: number;
-  /** Copies to one host. Default 8. */
+  /** Replicas that are copied to one host concurrently. Default 8. */
   readonly copiesPerHost: number;
   /** Restarts of replicas on one host. Default 64. */
   readonly restartsPerHost: number;
@@ -188,7 +188,10 @@ export interface WaitOptions<Progress> extends ClientCallOptions {
   readonly failFast?: boolean;
 }
 
-/** Members that are `left` on hosts, `from` those at the start of their drain. `remainingMs` is 0 if unknown. */
+/**
+ * The members that are `left` on the hosts, and their number at the start of the drain (`from`). `remainingMs` is 0 if
+ * unknown.
+ */
 export interface DrainProgress {
   readonly left: number;
   readonly from: number;
@@ -212,7 +215,7 @@ export interface EndedBackup {
 
 /** The result of the last backup of all shards, and when the next one is due. */
 export interface BackupStatus {
-  /** All of the fields below, for people. */
+  /** A human-readable summary of the fields below. */
   readonly text: string;
   /** The last backup has failed, or a scheduled one is more than six hours late. */
   readonly needsAttention: boolean;
@@ -237,7 +240,7 @@ export interface CertificateEnd {
 
 /** When the certificates of masters and hosts expire, and their CA. */
 export interface CertificateStatus {
-  /** All of the fields below, for people. */
+  /** A human-readable summary of the fields below. */
   readonly text: string;
   /** A certificate or the CA has less than 21 days left. */
   readonly needsAttention: boolean;
@@ -255,27 +258,27 @@ export interface DetailedStatus extends MastersStatus {
   readonly version: string;
   readonly replicaId: number;
   readonly busConnected: boolean;
-  /** Of the masters' own shard. The lineage increases with each recovery. */
+  /** The Raft term of shard 0, which holds the masters' state. Its lineage increases with each recovery. */
   readonly term: number;
   readonly lineage: number;
   readonly configChangeIndex: number;
   /** Time of silence after which a host is replaced. */
   readonly downAfterMs: number;
-  /** Hosts that hold the next feature level back, or are too old for the present one. */
+  /** Hosts that hold the next feature level back, or are too old for the current one. */
   readonly featureLevelNotes: readonly string[];
   /** Progress of the last comparison of states. */
   readonly scrub: string;
   /** Lines that name the replicas that run, but are stalled, slow, stuck or damaged. At most ten are named. */
   readonly stalledReplicas?: readonly string[];
-  /** Lines about heaps that are nearly full, or have no room for a repair. */
+  /** Lines about heaps that are nearly full, or have no free space for a repair. */
   readonly heapNotes?: readonly string[];
   /** Lines that name shards that refuse writes or are not spread, and new members that cannot catch up. */
   readonly shardNotes?: readonly string[];
-  /** Lines about disks that are nearly full, or have no room for a repair. */
+  /** Lines about disks that are nearly full, or have no free space for a repair. */
   readonly diskNotes?: readonly string[];
   /** Lines about round trips between hosts that are too long for the settings, and hosts that leaders do not reach. */
   readonly networkNotes?: readonly string[];
-  /** Lines about hosts that keep crashing or freezing, and hosts to which a copy has failed. */
+  /** Lines about hosts that keep crashing or freezing, and hosts to which a replica could not be copied. */
   readonly hostNotes?: readonly string[];
   /** Lines that name the hosts that get more calls than they can serve, and their hot shards. */
   readonly overloadNotes?: readonly string[];
@@ -320,7 +323,7 @@ export interface ShardReason {
   readonly text: string;
 }
 
-/** What the masters do at present, and what they do not do. */
+/** What the masters currently do, and what they do not do. */
 export interface MastersPlan {
   /** `shardId` is 0 and `hostId` is empty if the action concerns none. */
   readonly actions: readonly {
@@ -359,7 +362,7 @@ export interface ScrubResult {
   readonly total: number;
   readonly checked: number;
   readonly equal: number;
-  /** False if the comparison was broken off. */
+  /** False if the comparison was interrupted. */
   readonly whole: boolean;
   readonly findings: readonly (ShardReason & {
     /** "unchecked", "diverged" (a minority differs), "poisoned" (there is no majority) or "damaged" (a wrong checksum). */

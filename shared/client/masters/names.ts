@@ -28,8 +28,8 @@ export async function shardIdOf(ask: Ask, word: string): Promise<number> {
 }
 
 /**
- * Resolves hosts by id, by their label `name`, by Raft address, or by the beginning of an id if it is unique. Also
- * accepts the forms in which tables print hosts: `3@1b9d6bcd` and `1b9d6bcd…`. Throws DL_ERR_INVALID_ARGUMENT or
+ * Resolves hosts by id, by their label `name`, by Raft address, or by a prefix of an id if it is unique. Also accepts
+ * the forms in which tables print hosts: `3@1b9d6bcd` and `1b9d6bcd…`. Throws DL_ERR_INVALID_ARGUMENT or
  * DL_ERR_HOST_NOT_FOUND.
  */
 export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<string[]> {

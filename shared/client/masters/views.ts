@@ -18,8 +18,8 @@ export interface ManagedReplica {
   /** Version of its host; "" if the answering master does not know it. */
   readonly version: string;
   /**
-   * Snapshot that the leader is sending to this replica: size of what it has sent, whole size, and estimated remaining
-   * time. 0 if it sends none, or if the value is unknown.
+   * The snapshot that the leader is sending to this replica: the bytes sent, the total size, and the estimated
+   * remaining time. 0 if the leader sends none, or if the value is unknown.
    */
   readonly copiedBytes: number;
   readonly copyBytes: number;
@@ -57,7 +57,7 @@ export interface ManagedShard {
   readonly bytesPerSecond: number;
   /**
    * Size of the newest snapshot, or of the directory of an on-disk state machine; 0 if unknown. For objects in memory
-   * it is an estimate of their present size.
+   * it is an estimate of their current size.
    */
   readonly sizeBytes: number;
   readonly replicas: readonly ManagedReplica[];
@@ -78,7 +78,7 @@ export interface ManagedKeyspace {
   readonly nonVotings: number;
   readonly witnesses: number;
   readonly placement: readonly string[];
-  /** Set for a copy from a backup: "restoring" until its restore is complete, then "restored". */
+  /** Set for a keyspace from a backup: "restoring" until its restore is complete, then "restored". */
   readonly copy?: string;
   /** The masters split shards until there are so many, or choose the number. Absent unless that was asked for. */
   readonly wantedShards?: number | "auto";
@@ -244,7 +244,7 @@ export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
     labels: h.labels ?? {},
     apps: h.apps ?? [],
     silentMs: h.silentMs ?? 0,
-    // A master has no load of a host that died before the master began to listen.
+    // A master knows no load for a host that died before the master began to receive reports.
     replicas: h.load?.replicas ?? h.members ?? 0,
     leaders: h.load?.leaders ?? 0,
     diskUsedBytes: h.load?.diskUsedBytes ?? 0,
@@ -323,7 +323,7 @@ export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKe
 
 /** The deployment as a planner sees it. */
 export interface PlannerInput {
-  /** All hosts, also those that are down. */
+  /** All hosts, including those that are down. */
   readonly hosts: readonly ManagedHost[];
   /** The shards with the rule `balance=planner`. */
   readonly shards: readonly ManagedShard[];

@@ -62,13 +62,13 @@ export class Administration {
     this.#parts = parts;
   }
 
-  /** Resolves to what is stored of one object, and to its waiting work. */
+  /** Resolves to the stored data of one object, and its pending work. */
   async inspect(type: string, key: string): Promise<ObjectInspection> {
     checkKey(key);
     return await inspectObject(this.#operate, await this.#parts.shardOf(key), { type, key });
   }
 
-  /** Resolves to the tasks that fail, and the calls that have failed lately. */
+  /** Resolves to the failing tasks, and the calls that have failed recently. */
   async errors(selection: TaskSelection = {}): Promise<FailureReport> {
     this.#check.names(selection, { type: true, key: true, name: true });
     const { type, key, name } = selection;
@@ -195,7 +195,7 @@ export class Administration {
   ): Promise<AmendedCounts> {
     const { type, key, name, ...otherFields } = selection;
     const { dryRun = false, waiting: _, ...otherOptions } = options;
-    // With a misspelt field the order would discard more than was meant.
+    // With a misspelled field, the request would discard more than was meant.
     const [field] = Object.keys({ ...otherFields, ...otherOptions });
     if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };

@@ -1,9 +1,10 @@
 /**
- * Ids of a client's commands. A shard applies an id once, and keeps its answer until the client confirms it or the
- * latest time of the id has passed.
+ * Ids of a client's commands. A shard applies an id once, and keeps its answer until the client confirms it or the id's
+ * deadline (`latestMs`) has passed.
  *
- * That time is the shard's. It differs from the client's estimate if the shard is ahead of the hosts, or if the client
- * was frozen. The shard then refuses the call and tells its time, and the client calls again with a corrected id.
+ * That deadline is on the shard's clock, which differs from the client's estimate if the shard is ahead of the hosts,
+ * or if the client was frozen. The shard then rejects the call and reports its time, and the client calls again with a
+ * corrected id.
  *
  * Invariants: `confirmed` never includes a number that may be sent again. A command gets another id only if no attempt
  * with the first one can have run: the shard may have dropped that answer, and would run the command a second time.
@@ -19,11 +20,11 @@ import { type Settler, settleWith } from "../hosts/open-calls.js";
 /** Time after the caller has stopped waiting in which a late attempt is still accepted. */
 const MARGIN_MS = 30_000;
 const LATEST_MAX_MS = 270_000;
-/** Ids of one command. More than two are needed only if a clock steps again during the call. */
+/** The most ids that one command gets. More than two are needed only if a clock steps again during the call. */
 const IDS_MAX = 4;
-/** For this long the time that a shard has told is exact enough for a named command. */
+/** How long a shard's reported time may be reused for a command that other processes may repeat (`sendNamed`). */
 const FRESH_MS = 10_000;
-/** A latest time that has passed in every shard. */
+/** A `latestMs` that has passed in every shard. */
 const PASSED_MS = 1;
 
 /**
@@ -32,7 +33,7 @@ const PASSED_MS = 1;
  */
 export type SendCommand<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
-/** The time that a shard has told, and when, on the monotonic clock. */
+/** The time that a shard has reported, and when the report arrived, on the monotonic clock. */
 interface Told {
   readonly timeMs: number;
   readonly heardMs: number;
@@ -46,7 +47,7 @@ interface OpenId {
 }
 
 /**
- * One command, across all its call ids. As a `Settler` it receives the outcome of the attempts under the present id.
+ * One command, across all its call ids. As a `Settler` it receives the outcome of the attempts under the current id.
  */
 class Command<T> implements Settler<T> {
   readonly #ids: CallIds;
@@ -128,7 +129,7 @@ export class CallIds {
    * Sends a command that any process may repeat under the name `client` within `objectCallLatestMs`.
    *
    * A shard that is a few minutes ahead would accept the id, but drop the answer too early. So unless the shard has
-   * just told its time, the first id is one that it must refuse.
+   * just reported its time, the first id is one that it must reject.
    */
   async sendNamed<T>(
     shardId: ShardId,
@@ -150,7 +151,7 @@ export class CallIds {
         if (!this.learn(shardId, id, error)) throw error;
         if (ids < IDS_MAX && leftMs > 0) continue;
         if (isFresh) throw error;
-        // The refusal of `PASSED_MS` would tell the caller that its call is decades late.
+        // The rejection of `PASSED_MS` would tell the caller that its call is decades late.
         const what = `shard ${shardId} did not take the command within ${timeoutMs} ms`;
         throw new OpError("DL_ERR_TIMEOUT", what, { outcome: "rejected" });
       }
@@ -192,7 +193,10 @@ export class CallIds {
     this.#told.set(shardId, { timeMs, heardMs: this.now() });
   }
 
-  /** Notes the time if `error` tells it. True if it does, and the command has certainly not run with this id. */
+  /**
+   * Records the shard's time if `error` reports it. True if it does, and the command has certainly not run with this
+   * id.
+   */
   learn(shardId: ShardId, id: CallId, error: unknown): boolean {
     const timeMs = shardTimeOfRefusal(error, id);
     if (timeMs === undefined) return false;

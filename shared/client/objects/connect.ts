@@ -50,11 +50,11 @@ const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
 const PAGE_KEYS = 1_000;
 
-/** Keyspace, time limit and credentials of a connection made by `connect`. */
+/** Keyspace, timeout and credentials of a connection made by `connect`. */
 export interface ConnectOptions extends ClientAccess {
   /** Name of the keyspace that has the objects. Default: the only one of the deployment. */
   readonly keyspace?: string;
-  /** Time limit of `connect` and of each call, in milliseconds. Default 10,000. */
+  /** Timeout of `connect` and of each call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
 }
 
@@ -85,7 +85,8 @@ export async function connectWith(
   const registry = ShardRegistry.create(addresses, access);
   const shards = new ShardClient(registry);
   await shards.connectDuring(registry.start({ timeoutMs }), addresses);
-  // Not earlier: with a part of the registry, the map could take one of several keyspaces for the only one.
+  // Created only now, because with an incomplete registry the map could mistake one of several keyspaces for the only
+  // one.
   const slots = new SlotMap(registry, keyspace);
   const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
   try {
@@ -101,7 +102,10 @@ function nameOf(type: string | ObjectDefinition): string {
   return isObjectDefinition(type) ? type.name : type;
 }
 
-/** Resolves to the name that the hosts find in the certificate or token. It is part of the id of a keyed command. */
+/**
+ * Resolves to the name that the hosts find in the certificate or token. It is part of the id of a command with an
+ * idempotency key.
+ */
 async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
   try {
     return await operateWith((call) => shards.callObject(call, limit))(shardId, "caller", []);
@@ -171,7 +175,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#shards = shards;
     this.#shards.locate = slots.locate;
     this.#shards.isRetired = slots.isRetired;
-    // Pages share watches on the hosts, which would stay on the shards of the former keyspace.
+    // Browser clients share watches on the hosts, which would otherwise stay on the shards of the former keyspace.
     slots.onPromotion = () => {
       for (const attachment of this.#attachments) void attachment.recheck();
     };
@@ -265,7 +269,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
       return { page, next: page.length < PAGE_KEYS ? undefined : page.at(-1) };
     };
     for await (const keys of pagesReadAhead(this.#successors, shardIds, read, window)) {
-      // The page may have been read before the signal came.
+      // The page may have been read before the signal aborted.
       if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
       yield* keys;
     }
@@ -280,7 +284,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     index: Name,
     options?: FindOptions<Query, IndexInput>,
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    // The place of the call is known only here: a generator runs later.
+    // The caller's source location is known only here, because a generator runs later.
     const hits = this.#find(type, index, options, this.#warnings.at(this.find));
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }

@@ -1,4 +1,4 @@
-/** The calls of shards behind `find` and `follow`, for the client, the HTTP gateway and the test kit. */
+/** The calls to shards that implement `find` and `follow`, for the client, the HTTP gateway and the test kit. */
 import { type FindRequest, type FoundPage, joinedPage } from "../../objects/find.js";
 import type { FollowedPage, FollowTransport } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
@@ -18,7 +18,7 @@ export interface DataRoute {
   watch(shardId: ShardId, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** The finder of a shard that is split goes on with its successors. */
+/** Returns a function for each shard. If its shard is split, the function continues with the successors. */
 export function finders(
   route: DataRoute,
   shardIds: readonly ShardId[],
@@ -57,7 +57,7 @@ export function readingAhead({ page, watch }: FollowTransport): FollowTransport 
   return {
     page(request, signal) {
       if (request.last !== undefined) return page(request, signal);
-      // A signal for each, because Node warns about many listeners on one.
+      // Each read gets its own signal, because Node warns about many listeners on one signal.
       return ahead.page(request.after, (after) =>
         page({ ...request, after }, after === request.after ? signal : AbortSignal.any([signal])),
       );

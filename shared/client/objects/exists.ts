@@ -1,6 +1,6 @@
 /**
- * `exists`. In the client's own name it is a listing of keys that begins just before the key, so it cannot differ from
- * `keys` in its rights. In the name of a user it is an operation, which asks `authorize` about that one object.
+ * Implements `exists`. In the client's own name, it lists keys from just before the key, so it needs exactly the same
+ * permissions as `keys`. In the name of a user, it is an operation that calls `authorize` for that one object.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -32,7 +32,8 @@ export async function existsFor(
     const { value } = await route.call({ ...operationCall(shardId, "exists", object), caller: route.caller }, signal);
     return decodeValue(value) === true;
   } catch (error) {
-    // Key and caller are checked, and an unknown type has a reason. So only a host without the operation says this.
+    // Key and caller are already checked, and the error for an unknown type has a `reason`. So this error means that
+    // the host lacks the operation.
     if (!isOpError(error) || error.code !== "DL_ERR_INVALID_ARGUMENT" || error.reason !== undefined) throw error;
     throw new OpError("DL_ERR_VERSION", "caller of exists needs hosts of version 0.5 or later", { cause: error });
   }
@@ -53,13 +54,13 @@ export async function isListed(key: string, list: List): Promise<boolean> {
   }
 }
 
-/** A well-formed text that sorts just before the key, in the order of UTF-16 units; "" for the beginning. */
+/** A well-formed string that sorts just before the key, in the order of UTF-16 code units; "" for the beginning. */
 function before(key: string): string {
   const characters = [...key];
   const last = characters.pop()?.codePointAt(0) ?? 0;
   const rest = characters.join("");
   if (last === 0) return rest;
-  // The characters of two units sort between U+D7FF and U+E000.
+  // Surrogate pairs sort between U+D7FF and U+E000.
   const previous = last === 0x10000 ? 0xd7ff : last === 0xe000 ? 0x10ffff : last - 1;
   return rest + String.fromCodePoint(previous) + HIGHEST;
 }

@@ -26,7 +26,7 @@ export function encodeCursor(positions: Positions, types: Types = []): string {
   return Buffer.from(w.varint(crc32(w.since(0))).finish()).toString("base64url");
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT, or DL_ERR_CURSOR_EXPIRED if the cursor has passed over one of the wanted types. */
+/** Throws DL_ERR_INVALID_ARGUMENT, or DL_ERR_CURSOR_EXPIRED if the cursor has skipped the changes of a wanted type. */
 export function decodeCursor(cursor: unknown, wanted: Types): Positions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
   if (types === undefined || positions === undefined) {

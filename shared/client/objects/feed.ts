@@ -1,9 +1,10 @@
 /**
- * The client's side of the change feed (docs/internals/change-log.md). A batch has one page of each shard, or of as many
- * as fit. The client keeps all positions, so hosts keep nothing for a reader.
+ * The client's side of the change feed (docs/internals/change-log.md). A batch has one page of each shard, or of as
+ * many as fit. The client keeps all positions, so hosts keep nothing for a reader.
  *
- * Invariants: every shard has a position before the first change is delivered. A shard is asked only after the reader has
- * asked for the batch, and gives it one page at most. Watches only wake an idle feed: no change depends on them.
+ * Invariants: every shard has a position before the first change is delivered. A shard is asked only after the reader
+ * has asked for the batch, and contributes at most one page to it. Watches only wake an idle feed: no change depends on
+ * them.
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
@@ -33,7 +34,7 @@ import type { Successors } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 
 const SHARDS_AT_ONCE = 16;
-/** A batch of this size asks no further shards. */
+/** Once a batch has this size, no further shards are asked. */
 const BATCH_BYTES = 1024 * 1024;
 /** The heap that the backlogs of all shards may take together. A longer backlog is delivered in several rounds. */
 const BACKLOG_BYTES = 48 * 1024 * 1024;
@@ -70,25 +71,25 @@ export interface FeedOptions {
   readonly idleMs?: number | undefined;
 }
 
-/** A change with all that an export has. Its alarm and expiry are always the present ones. */
+/** A change with all the fields of an exported record. Its alarm and expiry are always the current ones. */
 export type RecordChange =
   | RemovedObject
   | (Omit<ChangedObject, "collections"> &
       Pick<ObjectRecord, "wakeAt" | "wakeVersion" | "wakeSeed" | "expireAt"> & {
-        /** The object first loses all collections and timers. */
+        /** All collections and timers of the object are deleted before this change is applied. */
         readonly reset: boolean;
         readonly collections: Readonly<Record<string, ChangedRows & { readonly last: number }>>;
         readonly timers?: { readonly set: readonly ObjectTimer[]; readonly deleted: readonly string[] };
       });
 
 export interface RecordBatch extends ChangeBatch<RecordChange> {
-  /** Set if the changes so far give each shard exactly as it was at one moment between these times. */
+  /** Set if the changes so far reproduce each shard exactly as it was at some moment between these times. */
   readonly mark?: { readonly fromMs: number; readonly toMs: number };
 }
 
 /** What the feed knows of the last page of a shard. */
 interface LastPage {
-  /** Counts the batches. */
+  /** The number of the batch that contained the page. */
   readonly batch: number;
   readonly askedMs: number;
   readonly isAtEnd: boolean;
@@ -114,7 +115,7 @@ export class Feed {
     this.#options = options;
     this.#asRecords = asRecords;
     this.#positions = options.after === undefined ? new Map() : decodeCursor(options.after, options.types);
-    // The watch and the request of each shard listen to the first, and each feed of the client to the second.
+    // The watch and the request of each shard listen to `#ended`, and each feed of the client to `port.closed`.
     setMaxListeners(0, this.#ended.signal, port.closed);
     if (port.closed.aborted) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
   }
@@ -183,7 +184,7 @@ export class Feed {
     return { changes, cursor, caughtUp, ...(this.#asRecords && isAtEnd && { mark }) };
   }
 
-  /** Each child takes the position of its parent, before the page of its sibling can replace that. */
+  /** Each child of a split inherits its parent's position, before a page of its sibling can overwrite that position. */
   #inheritPositions(): void {
     for (const { firstSlot } of this.#shards) {
       if (this.#positions.has(firstSlot)) continue;
@@ -236,7 +237,7 @@ export class Feed {
     for (let leftMs = this.#options.idleMs ?? Number.POSITIVE_INFINITY; leftMs > 0; leftMs -= IDLE_CHECK_MS) {
       await (this.#port.sleep?.(Math.min(leftMs, IDLE_CHECK_MS), signal) ?? once(signal, "abort"));
       if (signal.aborted) return false;
-      // A promoted copy takes the name of the keyspace, and the former shards do not notice that.
+      // A restored keyspace that is promoted takes over the name, and the former shards do not notice that.
       if ((await this.#port.shards()).some(({ shardId }, at) => shardId !== this.#shards[at]?.shardId)) return false;
     }
     return true;
@@ -260,9 +261,9 @@ export class Feed {
   }
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. A null, as databases give it, means that there is no cursor. */
+/** Throws DL_ERR_INVALID_ARGUMENT. A null, as databases return it, means that there is no cursor. */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
-  // With a misspelt `after`, the reader would miss the objects that were removed while it was away.
+  // With a misspelled `after`, the reader would miss the objects that were removed while it was away.
   optionsOf(options, "changes", ["after", "types", "signal"]);
   const { after, types, signal } = options;
   const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);

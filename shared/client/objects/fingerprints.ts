@@ -1,6 +1,6 @@
 /**
- * Finds the objects and rows that an import has twice. It keeps hashes outside the heap, so an import of many millions
- * needs no memory for their names or contents.
+ * Finds duplicate objects and rows in an import. It keeps hashes outside the heap, so an import of many millions needs
+ * no memory for their names or contents.
  */
 import { mix32 } from "../../codec/mix.js";
 

@@ -2,7 +2,8 @@
  * Derives a call id from an Idempotency-Key, so that every host recognizes a retry.
  *
  * Invariant: the name for a header never changes, because a retry may reach a host of another version. So the two forms
- * of a key, bare and in quotes, keep their own names, and each call also looks for an answer under the other one.
+ * of a key, bare and in quotes, keep their own names, and each call also looks for a stored answer under the other
+ * name.
  */
 
 import { createHash } from "node:crypto";

@@ -1,9 +1,10 @@
 /**
- * Decides which timers, alarms and expiries an import holds back, and releases them at its end
+ * Decides which timers, alarms and expiries an import holds back, and releases them when it ends
  * (docs/internals/imports.md).
  *
- * Invariants: an import releases only its own objects, and only after it has noted that all of them are in place. A run
- * that finds this note writes nothing, because it would bring back objects and timers that have ended since.
+ * Invariants: an import releases only its own objects, and only after it has recorded that all of them are written. A
+ * repeated import that finds this record writes nothing, because it would bring back objects and timers that have ended
+ * since.
  */
 import { hasReason, OpError } from "../../errors.js";
 import type { ImportId, ImportState } from "../../objects/imports.js";

@@ -1,4 +1,4 @@
-/** Collects what became of the objects of an import, and names those that it has skipped. */
+/** Collects the result for each object of an import, and names the objects that were skipped. */
 import { type PageResult, RecordResult } from "../../objects/imports.js";
 import type { EncodedRecord } from "../../objects/operations.js";
 import { isConditional } from "../../objects/revision.js";
@@ -17,7 +17,7 @@ export class ImportReport {
   /** Without `onSkipped`: the number of skipped objects, and the first names. */
   #skipped = 0;
   readonly #names: string[] = [];
-  /** Objects that a shard below feature level 8 has skipped in pages that it wrote in part. */
+  /** Skipped objects whose names are unknown: below feature level 8, a partly written page reports only a count. */
   #unnamed = 0;
 
   constructor(onSkipped: ((object: ObjectName) => void) | undefined) {

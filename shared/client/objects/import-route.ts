@@ -1,8 +1,8 @@
 /**
  * Sends the operations of an import, also to the successors of a shard that is split meanwhile.
  *
- * Invariant: a page is written once. Its parts go to the successors under the id of the page, and these have inherited
- * the answers of their parent.
+ * Invariant: a page is written once. Its parts go to the successors under the call id of the page, and the successors
+ * have inherited the stored answers of their parent.
  */
 import { isOpError } from "../../errors.js";
 import type { PageResult } from "../../objects/imports.js";
@@ -99,7 +99,7 @@ async function byShard<Item extends { readonly key: string }>(
   { shardOf }: KeyedShards,
   items: readonly Item[],
 ): Promise<Map<ShardId, Item[]>> {
-  // All are looked up at one moment. Otherwise a shard and its own successor could both get a part.
+  // All keys are looked up at the same moment. Otherwise a shard and its own successor could both get a part.
   const shardIds = await Promise.all(items.map(({ key }) => shardOf(key)));
   const parts = new Map<ShardId, Item[]>(shardIds.map((shardId) => [shardId, []]));
   for (const [at, item] of items.entries()) parts.get(shardIds[at] ?? 0)?.push(item);

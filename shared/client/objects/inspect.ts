@@ -75,7 +75,7 @@ export async function findFailures(
       kind === task.kind && key === task.key && error === task.error;
     return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
   });
-  // Below feature level 4, only the host that has given an effect up remembers it.
+  // Below feature level 4, only the host that has given up an effect remembers it.
   const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
   const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
   const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);
@@ -113,7 +113,7 @@ function decoded({ args, caller, ...rest }: EncodedFailure): ObjectFailure {
   return { ...rest, ...(caller !== undefined && { caller }), ...(args !== undefined && { args: argumentsOf(args) }) };
 }
 
-/** The arguments of a failed call may be the reason of its failure, and no value at all. */
+/** A call may have failed because its arguments cannot be decoded. */
 function argumentsOf(bytes: Uint8Array): readonly unknown[] {
   try {
     const args = decodeValue(bytes);

@@ -21,19 +21,20 @@ import type { ClientFollowOptions, HandleOptions } from "./object-options.js";
 import type { ImportCounts, ImportOptions } from "./transfer.js";
 
 /**
- * A client for the objects of one keyspace. Made by `connect`; one is enough for a whole process. In a test,
- * `TestObjects` takes its place.
+ * A client for the objects of one keyspace. `connect` returns it, and one is enough for a whole process. In a test, use
+ * `TestObjects` instead.
  */
 export interface ObjectClient {
   /**
    * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods. This call
    * sends nothing: an object exists from its first command on.
    *
-   * `type` is its definition. A program that does not load the definition gives the name instead, and the type for the
+   * `type` is its definition. A program that does not load the definition passes the name instead, and the type for the
    * compiler: `object<typeof Account>("account", "alice")`.
    *
    * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
-   * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
+   * although it may be sent to several hosts. Only the outcome `unknown` leaves it open whether the command was
+   * applied.
    *
    * @example
    * ```ts
@@ -55,8 +56,8 @@ export interface ObjectClient {
 
   /**
    * Resolves to true if `keys` would yield this key: a command has stored the object, and it is neither removed nor
-   * expired. It is a linearizable read that creates nothing. `authorize` is asked as for `keys`. With the option `caller`
-   * it is asked in that user's name, with this key, the name "exists" and the state of the object.
+   * expired. It is a linearizable read that creates nothing. `authorize` is called as for `keys`. With the option
+   * `caller` it is called in that user's name, with this key, the name "exists" and the state of the object.
    *
    * @example
    * ```ts
@@ -109,10 +110,11 @@ export interface ObjectClient {
 
   /**
    * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
-   * one, each once. Rows that are deleted before the reader gets them are left out. The collection needs `follow: true`.
+   * one, each once. Rows that are deleted before the reader gets them are left out. The collection needs `follow:
+   * true`.
    *
-   * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To go on
-   * later, give the `cursor` of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
+   * Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To resume later, pass the `cursor`
+   * of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
    *
    * @example
    * ```ts
@@ -163,14 +165,14 @@ export interface ObjectClient {
   inspect(type: string, key: string): Promise<ObjectInspection>;
 
   /**
-   * Resolves to the alarms and messages that fail, and the calls that have failed lately, with their exceptions and
+   * Resolves to the failing alarms and messages, and the calls that have failed recently, with their exceptions and
    * arguments. Needs role admin.
    */
   errors(selection?: TaskSelection): Promise<FailureReport>;
 
   /**
-   * Yields all objects, or those of one type. They are read page by page, not at one moment. With `revisions` each has
-   * the `revision` that an import takes as `ifRevision`. Needs role admin.
+   * Yields all objects, or those of one type. They are read page by page, not as a consistent snapshot. With
+   * `revisions` each has the `revision` that an import takes as `ifRevision`. Needs role admin.
    */
   export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
 
@@ -207,7 +209,9 @@ export interface ObjectClient {
   /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
   storedKeys(type: string, prefix?: string, onlyRefused?: boolean): AsyncGenerator<string>;
 
-  /** Closes all connections, also those of pages. Open calls end with outcome `unknown`, and the loops of watches end. */
+  /**
+   * Closes all connections, including those of browser clients. Open calls end with outcome `unknown`, and watches end.
+   */
   close(): void;
 }
 
@@ -246,9 +250,12 @@ export interface FeedClient extends ObjectClient {
 
   // The internal members are optional so that mocks need not have them. Every real client does.
 
-  /** Like `changes`, with all that an export has, and with marks. @internal */
+  /** Like `changes`, with all the fields of an export, and with marks. @internal */
   recordChanges?(options?: FeedOptions): AsyncGenerator<RecordBatch>;
 
-  /** Gives each shard this bound for its change log: 0 for none, `true` for any. Resolves to the lowest. @internal */
+  /**
+   * Sets this bound for the change log of each shard: 0 for no log, `true` for any bound. Resolves to the lowest bound.
+   * @internal
+   */
   setChangeLog?(bound: number | true): Promise<number>;
 }

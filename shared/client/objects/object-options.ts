@@ -27,10 +27,13 @@ export interface ClientFollowOptions extends FollowOptions<number | string> {
 
 const NAMES = ["idempotencyKey", "signal", "timeoutMs"];
 
-/** Node fires timers with a longer delay at once. */
+/** Node fires a timer with a longer delay immediately. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 
-/** Throws DL_ERR_INVALID_ARGUMENT, also for an unknown option: with a misspelt key a command could run twice. */
+/**
+ * Throws DL_ERR_INVALID_ARGUMENT, even for an unknown option: with a misspelled `idempotencyKey`, a command could run
+ * twice.
+ */
 export function checkObjectOptions(options: ObjectOptions, names = NAMES): ObjectOptions {
   const { idempotencyKey, signal, timeoutMs } = optionsOf(options, "object", names);
   if (idempotencyKey !== undefined && (typeof idempotencyKey !== "string" || ["", '""'].includes(idempotencyKey))) {
@@ -53,8 +56,8 @@ export function checkHandleOptions(options: HandleOptions): HandleOptions {
 }
 
 /**
- * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT, also if it is there and undefined:
- * a visitor without a login would get the rights of the server.
+ * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT, even if the option is present
+ * with the value undefined, because a visitor without a login would get the permissions of the server.
  */
 export function callerIn(options: unknown): string | undefined {
   if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;

@@ -1,4 +1,4 @@
-/** Tests what the hosts do with calls in the name of a page: with each role, in version 0.2, and short of memory. */
+/** Tests what the hosts do with calls for a browser client: with each role, in version 0.2, and short of memory. */
 import assert from "node:assert/strict";
 import { copyFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
@@ -174,7 +174,7 @@ test("a page that never confirms its answers is refused, and other users are not
   const drumline = await open({ objects: [Room], data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
   const { url } = await attached(t, drumline, { heartbeatMs: HANG_MS, limits: { messagesPerSecond: 10_000 } });
   const eve = await RawPage.open(t, url, "eve");
-  // Each call has another page id, so only the user's name ties them together.
+  // Each call has another client id, so only the user's name ties them together.
   let id = 0;
   await eventually(
     "eve is refused",

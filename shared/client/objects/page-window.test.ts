@@ -1,4 +1,4 @@
-/** Transfers with several pages under way, on a line in virtual time. */
+/** Transfers with several pages in flight, on a link in virtual time. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { OpError } from "../../errors.js";

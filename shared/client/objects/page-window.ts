@@ -1,12 +1,13 @@
 /**
- * How many pages of a transfer are under way at once. One page per round trip leaves a long line empty. Too many wait
- * in a queue, and the client's small calls wait behind them. So, as in TCP Vegas, the window grows while requests take
- * nearly as little time as the fastest one, and shrinks otherwise. On a quick or a thin line it stays small.
+ * Decides how many pages of a transfer are in flight. One page per round trip wastes a link with high latency. Too many
+ * pages wait in a queue, and the client's small calls wait behind them. So, as in TCP Vegas, the window grows while
+ * requests take nearly as little time as the fastest one, and shrinks otherwise. With low latency or low bandwidth, it
+ * stays small.
  */
 
 /** Bounds the memory of a transfer: 8 MiB, unless single rows or objects are larger than a page. */
 const PAGES_MAX = 32;
-/** After a slower request, a larger window could pass the time limit of an attempt. */
+/** After a request that took longer, a larger window could exceed the time limit of an attempt. */
 const SLOW_MS = 500;
 
 export class PageWindow {
@@ -27,12 +28,14 @@ export class PageWindow {
     return Math.floor(this.#size);
   }
 
-  /** The pages that the requests of `carry` leave free. */
+  /** The part of the window that the open requests of `carry` do not use, in pages. */
   get free(): number {
     return this.#size - this.#underWay;
   }
 
-  /** Times a request that was just made. `movedBy` counts the pages of an answer that may be shorter than `pages`. */
+  /**
+   * Measures a request that was just made. `movedBy` counts the pages of an answer, which may be fewer than `pages`.
+   */
   async carry<T>(pages: number, request: Promise<T>, movedBy: (answer: T) => number = () => pages): Promise<T> {
     const end = this.begin();
     this.#underWay += pages;
@@ -43,7 +46,9 @@ export class PageWindow {
     return answer;
   }
 
-  /** Begins to time a request. The returned function ends that, and takes the number of pages that were moved. */
+  /**
+   * Starts measuring a request. Call the returned function at its end, with the number of pages that were transferred.
+   */
   begin(): (pages: number) => void {
     const [beganMs, movedBefore] = [performance.now(), this.#moved];
     return (pages) => {
@@ -51,8 +56,8 @@ export class PageWindow {
       if (pages === 0 || tookMs === 0) return;
       this.#moved += pages;
       this.#shortestMs = Math.min(this.#shortestMs, tookMs);
-      // The new window is from half to four times what the line has carried during this request. So a window that was
-      // not used, and thus is not proven, does not stay.
+      // The new window is from half to four times what the link has carried during this request. So a window that was
+      // not used shrinks, because nothing shows that the link can carry it.
       const room = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
       const gain = Math.max(0.5, Math.min(4, 1 + 6 * room));
       this.#size = Math.max(1, Math.min(this.#max, gain * (this.#moved - movedBefore)));
@@ -71,10 +76,11 @@ interface RowPage {
 const STRIDE = 0.95;
 
 /**
- * Reads the pages of one reader of a collection ahead. Appended rows have consecutive keys, so the beginnings of the next
- * pages can be guessed. Invariant: a guess that is wrong or fails only costs time, because the page is then read as usual.
+ * Reads ahead for one reader of a collection. Appended rows have consecutive keys, so the first keys of the next pages
+ * can be guessed. Invariant: a guess that is wrong or fails only costs time, because the page is then read as usual.
  *
- * The time of a page ends when the reader takes it. So the window of a slow reader stays small, and its rows stay fresh.
+ * A page's latency is measured until the reader takes it. So the window of a slow reader stays small, and its rows stay
+ * fresh.
  */
 export class ReadAhead<Page extends RowPage> {
   readonly #window = new PageWindow();
@@ -82,13 +88,13 @@ export class ReadAhead<Page extends RowPage> {
   /** The numbers of keys that the latest full pages have covered. */
   #spans: number[] = [];
 
-  /** Like `read(after)`. `after` must not fall from call to call. */
+  /** Like `read(after)`. `after` must not decrease from call to call. */
   async page(after: number, read: (after: number) => Promise<Page>): Promise<Page> {
     const page = (await this.#guessed(after)) ?? this.#measured(after, this.#window.begin(), await read(after));
     // A page that stayed here until more rows are appended would tell the reader an outdated end.
     if (page.upTo >= page.last) this.#ahead = [];
     const stride = Math.ceil(STRIDE * Math.min(...this.#spans));
-    // The page that the reader has now is one of the window.
+    // The page that the reader has now counts towards the window.
     while (this.#ahead.length < this.#window.size - 1) {
       const previous = this.#ahead.at(-1);
       const from = previous === undefined ? page.upTo : Math.max(page.upTo, previous.after + stride);
@@ -110,7 +116,7 @@ export class ReadAhead<Page extends RowPage> {
     return undefined;
   }
 
-  /** The last page is short, and so tells nothing about the line or about the size of rows. */
+  /** The last page is short, and so says nothing about the link or about the size of rows. */
   #measured(after: number, end: (pages: number) => void, page: Page): Page {
     if (page.upTo >= page.last) return page;
     end(1);

@@ -1,6 +1,6 @@
 /**
  * The three kinds of records in an import: an object, rows that come before it, and timers that come before it. A null,
- * as databases give it, means that the field is missing.
+ * as databases return it, means that the field is missing.
  */
 
 import { copyError, detailOf, isOpError } from "../../errors.js";
@@ -30,7 +30,7 @@ export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
   timers: ["type", "key", "timers"],
 };
 
-/** Gives a warning about the record at `place`, unless a warning with this text was already given. */
+/** Warns about the record at `place`, such as "record 7", unless the same warning was already given. */
 export type Warn = (place: string, text: string) => void;
 
 export function isGiven(value: unknown): boolean {
@@ -62,19 +62,19 @@ export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): strin
   return `${type} ${JSON.stringify(key)}`;
 }
 
-/** The error for rows or timers in separate records that are not as many as the export wrote. */
+/** The error for separate records with a different number of rows or timers than the export wrote. */
 export function wrongCount(what: string, field: string, stated: number, found: number): Error {
   const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
   return invalid(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
 }
 
-/** The error for rows or timers that are left at the end. */
+/** The error for rows or timers whose object has not appeared by the end of the import. */
 export function leftOver(kind: RecordKind, what: string, place: string, hasCome: boolean): Error {
   const hint = hasCome ? ": move them before the record with its state" : "";
   return invalid(`${place}: there are ${kind} of ${what}, but no record with its state after them${hint}`);
 }
 
-/** Puts the place before the detail of an error. */
+/** Prefixes the detail of an error with the record's location. */
 export function reworded(error: unknown, place: string): unknown {
   if (!isOpError(error)) return error;
   const detail = detailOf(error);

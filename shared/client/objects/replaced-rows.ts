@@ -10,7 +10,10 @@ export interface Replacement {
   readonly covered: readonly string[];
 }
 
-/** Resolves to a warning for each record that drops work or replaces rows by none, and to undefined for the others. */
+/**
+ * Resolves to a warning for each record that drops pending work or empties a collection, and to undefined for the
+ * others.
+ */
 export async function lossesOf(
   operators: { readonly operate: Operate; readonly operateOnce?: Operate; readonly keepWork: boolean },
   shardId: ShardId,

@@ -13,7 +13,7 @@ interface Sender {
   /** Only a host or a web server may name a caller. */
   readonly caller?: string | undefined;
   readonly needsSchema?: true;
-  /** Stands before each type. */
+  /** A prefix for the type of each call. */
   readonly mark?: typeof BROWSER_MARK;
   readonly isFromServer?: true;
 }

@@ -67,8 +67,9 @@ export async function* recordsOf(
 }
 
 /**
- * Yields the pages of a large collection. Only the rows up to `last` have keys that can be guessed. Guessed pages overlap,
- * so the rows are cut anew where a host cuts them, and the records of an export do not depend on the network.
+ * Yields the pages of a large collection. Only the rows up to `last` have keys that can be guessed. Guessed pages
+ * overlap, so the rows are divided into pages again where a host would divide them, and the records of an export do not
+ * depend on the network.
  */
 async function* readRows(read: (after: RowKey | undefined) => Promise<readonly EncodedRow[]>, last: number) {
   const numbered = async (after: number) => {
@@ -104,7 +105,7 @@ interface Target {
 /** The rows of one collection, until the record of their object comes. */
 interface Gathered extends Target {
   readonly name: string;
-  /** Place of its first record. */
+  /** The location of its first record in the input. */
   readonly place: string;
   readonly keys: Fingerprints;
   checksum: number;
@@ -128,13 +129,13 @@ export interface ImportedRows {
 interface Acceptance {
   /** Undefined if the definition has the collection. */
   readonly refusal: OpError | undefined;
-  /** The shard can store it, if need be as a retired one. */
+  /** The shard can store it, if necessary as a retired collection. */
   readonly isStorable: boolean;
 }
 
 /**
  * The rows of one pass over the records of an import. Those in separate records wait here and travel with their object,
- * because staging costs a log entry. They are staged if they fill the window, or the memory.
+ * because staging costs a log entry. They are staged only if they fill the window or their memory limit.
  */
 export class RowImport {
   readonly #operate: Operate;
@@ -157,7 +158,7 @@ export class RowImport {
     this.#warn = warn;
   }
 
-  /** Takes a record that has only rows. */
+  /** Adds a record that has only rows. */
   async addPart(shardId: ShardId, record: ObjectRecord, place: string): Promise<void> {
     const { type, key, collection, rows } = record;
     const target = { shardId, type, key };
@@ -197,7 +198,8 @@ export class RowImport {
       await this.#add(gathered, fields["rows"] ?? []);
       const { refusal, isStorable } = await this.#acceptance(target, name);
       const hasRows = gathered.keys.size > 0;
-      // An export gives every collection its `last`. Without that, an unknown name is more likely misspelt than retired.
+      // An export gives every collection its `last`. Without that, an unknown name is more likely misspelled than
+      // retired.
       if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
       if (!isStorable) continue;
       if (refusal !== undefined && hasRows) {
@@ -297,17 +299,17 @@ export class RowImport {
     for (const { rows, bytes } of partsOf(this.#take(gathered), this.#window)) {
       gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
       const { id, parts: part } = gathered.staged;
-      // The record of the object decides whether a collection that the definition lacks is taken.
-      // Hosts ignore the key. After a split it leads to the shard that needs the rows (import-route.ts).
+      // The object's record decides whether a collection that the definition lacks is accepted. Hosts ignore `key`, but
+      // after a split the client uses it to find the shard that needs the rows (import-route.ts).
       const staged = { type, key, collection, id, part, rows, isRetired: true as const };
-      // A short part tells nothing about the line.
+      // A short part says nothing about the link's bandwidth.
       await this.#window.carry(Math.floor(bytes / PAGE.bytes), this.#operate(shardId, "stage", staged));
       gathered.staged.parts += 1;
     }
   }
 }
 
-/** Throws unless the separate rows are as many as the record says. Returns the collections whose number it states. */
+/** Throws unless there are as many separate rows as the record says. Returns the collections whose number it states. */
 function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): string[] {
   const { separateRows } = record;
   if (!isGiven(separateRows)) return [];
@@ -323,7 +325,9 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
   return [...stated.keys()];
 }
 
-/** A part may exceed the window by a page, so that the rows which have just filled the window leave no small rest. */
+/**
+ * A part may exceed the window by a page, so that the rows which have just filled the window leave no small remainder.
+ */
 function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
   let start = 0;
   let bytes = 0;

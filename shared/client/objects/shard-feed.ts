@@ -97,8 +97,8 @@ class Backlog {
   }
 
   /**
-   * Every change repeats the state of its object, so large states call for delivering an object's rows together.
-   * Otherwise log order is better, because a reader that restarts then repeats nothing.
+   * Every change repeats the state of its object, so with large states it is better to deliver an object's rows
+   * together. Otherwise log order is better, because a reader that restarts then repeats nothing.
    */
   groupByObject(): void {
     if (this.#isGrouped) return;

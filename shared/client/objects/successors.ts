@@ -1,6 +1,7 @@
 /**
- * Lets work on a whole shard go on when that shard is split. A split shard refuses such work, and the shards that have
- * its slots take it over. They have its keys, rows and task ids, so a position in the parent is one in each of them.
+ * Lets work on a whole shard continue when that shard is split. A split shard rejects such work, and the shards that
+ * have its slots take it over. They have its keys, rows and task ids, so a position in the parent is valid in each of
+ * them.
  */
 import { hasReason } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
@@ -19,7 +20,7 @@ export function wasSplit(error: unknown): boolean {
   return hasReason(error, "wasSplit");
 }
 
-/** Asks all these shards at once, and the successors in place of a shard that was split. */
+/** Asks all these shards concurrently, and the successors instead of a shard that was split. */
 export async function askEach<T>(
   successors: Successors,
   shardIds: readonly ShardId[],
@@ -62,13 +63,16 @@ export async function* pagesOfEach<Page, Position>(
   }
 }
 
-/** Shards that are read at once, and the answers that each may hold. Most shards end with an empty answer. */
+/**
+ * The number of shards that are read concurrently, and of the answers that each may buffer. Most shards end with an
+ * empty answer.
+ */
 export const SHARDS_AHEAD = 4;
 const ANSWERS_AHEAD = 2;
 
 /**
- * Yields the same pages as `pagesOfEach`, in the same order, but asks for the next ones early: in this shard, and in the
- * following ones. With a window of one page it reads nothing ahead. An error is thrown in the place of its page.
+ * Yields the same pages as `pagesOfEach`, in the same order, but asks for the next ones early: in this shard, and in
+ * the following ones. With a window of one page it reads nothing ahead. An error is thrown when its page is due.
  */
 export async function* pagesReadAhead<Page, Position>(
   successors: Successors,

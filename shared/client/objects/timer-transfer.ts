@@ -21,7 +21,7 @@ import { isGiven, leftOver, nameOf, wrongCount } from "./record-kinds.js";
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
 
-/** The fields of a record or an inspection that these timers make. */
+/** Converts timers to the fields of a record or an inspection. */
 export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectRecord, "timers" | "expireAt"> {
   const expiry = encoded.find(({ name }) => name === "");
   const timers = encoded
@@ -53,7 +53,7 @@ export interface ImportedTimers {
 /** The timers of one pass over the records of an import. */
 export class TimerImport {
   readonly #operate: Operate;
-  /** Timers that wait for their object, with the place of the first. */
+  /** Timers that wait for their object, with the location of the first one in the input. */
   readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
   /** The commands that a shard has accepted. */
   readonly #accepted = new Set<string>();
@@ -112,7 +112,7 @@ export class TimerImport {
   }
 }
 
-/** A null, as databases give it, means that the field is missing. */
+/** A null, as databases return it, means that the field is missing. */
 function encodeTimers(record: ObjectRecord): EncodedTimer[] {
   const what = nameOf(record);
   const timers = record.timers ?? [];

@@ -61,7 +61,10 @@ export interface ImportOptions {
   readonly dryRun?: boolean;
   /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
   readonly placeOf?: (position: number) => string;
-  /** Is told what the import ignores or deletes, also in a dry run. Default: a warning of the process. */
+  /**
+   * Is called with each warning about what the import ignores or deletes, even in a dry run. Default: a process
+   * warning.
+   */
   readonly onWarning?: (text: string) => void;
   /** Is called for each skipped object that is not among the `conflicts`. Default: one warning names the first 20. */
   readonly onSkipped?: (object: { readonly type: string; readonly key: string }) => void;
@@ -78,7 +81,7 @@ export interface ImportCounts {
   readonly droppedWork?: readonly { readonly type: string; readonly key: string }[];
 }
 
-/** The types that a shard has still to export, and the last exported key of the first. */
+/** The types that remain to be exported from a shard, and the last exported key of the first type. */
 interface ExportPosition {
   readonly types: readonly string[];
   readonly after?: string | undefined;
@@ -107,7 +110,7 @@ export async function* exportShards(
   }
 }
 
-/** Makes the pages of an export have revisions. */
+/** Adds revisions to the pages of an export. */
 export function withRevisions(operate: Operate): Operate {
   return async (shardId, name, argument) => {
     if (name !== "export") return await operate(shardId, name, argument);
@@ -118,9 +121,9 @@ export function withRevisions(operate: Operate): Operate {
 }
 
 /**
- * Only an answer tells where the next one begins, so a request asks for all pages that the window has free. `window` counts
- * pages by their records. Pages of small objects do not show that the line carries as many large ones, so bytes have a
- * window of their own.
+ * Only an answer says where the next one begins, so a request asks for all pages that fit into the window. `window`
+ * counts pages by their records. Pages of small objects do not show that the link can carry as many pages of large
+ * objects, so bytes have a window of their own.
  */
 function recordReader(operate: Operate, window: PageWindow) {
   const byBytes = new PageWindow();
@@ -130,11 +133,11 @@ function recordReader(operate: Operate, window: PageWindow) {
   let heaviest = 0;
   const pagesIn = (records: readonly EncodedRecord[]): number => {
     heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
-    // An answer has at least one object, however large. Unless the line carries several, shards are read one by one.
+    // An answer has at least one object, however large. Unless the link can carry several, shards are read one by one.
     return byBytes.size < SHARDS_AHEAD * heaviest ? 1 / SHARDS_AHEAD : Math.max(1, records.length / PAGE.records);
   };
   return (shardId: ShardId, type: string, after: string | undefined) => {
-    // A shard that is read ahead on a full line gets a part of a page.
+    // While the window is full, a shard that is read ahead gets only a part of a page.
     const [pages, weight] = [freeIn(window, 1), freeIn(byBytes, 1 / 4)];
     const limits = { records: Math.floor(pages * PAGE.records), bytes: Math.floor(weight * PAGE.bytes) };
     const page = { type, after, exact: true, withStamps: true, ...limits };
@@ -158,7 +161,7 @@ interface Entry extends Replacement {
   readonly shardId: ShardId;
   readonly place: string;
   readonly bytes: number;
-  /** The pages of timers that its record has no room for. */
+  /** The pages of timers that do not fit into its record. */
   readonly later: readonly EncodedTimer[][];
 }
 
@@ -222,10 +225,10 @@ interface PassParts extends ImportTarget {
 }
 
 /**
- * One pass over the records. Pages for several shards are written at once.
+ * One pass over the records. Pages for several shards are written concurrently.
  *
- * Invariants: a shard gets its pages one at a time, in the order of their records. No page is sent after one has failed,
- * and the pass ends only when all pages have ended, so that its counts are final.
+ * Invariants: a shard gets its pages one at a time, in the order of their records. No page is sent after one has
+ * failed, and the pass ends only when all pages have ended, so that its counts are final.
  */
 class Pass {
   readonly #parts: PassParts;
@@ -247,7 +250,10 @@ class Pass {
   #hold: ImportHold | undefined;
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
-  /** The objects without `ifRevision` are released at the end. These are their shards, and the other objects. */
+  /**
+   * Objects without `ifRevision` are released at the end. These two fields hold their shards, and the objects with
+   * `ifRevision`.
+   */
   readonly #shardIds = new Set<ShardId>();
   readonly #corrected = new Fingerprints();
   /** An object without `ifRevision` has had a timer, an alarm or an expiry. */
@@ -256,7 +262,7 @@ class Pass {
   /** The page that each shard is writing. These promises never reject. */
   readonly #writing = new Map<ShardId, Promise<void>>();
   #sent = 0;
-  /** The errors of pages, in the order of sending. `unsure` counts the records that may have been written all the same. */
+  /** The errors of pages, in the order of sending. `unsure` counts the records that may have been written anyway. */
   readonly #failures: { readonly at: number; readonly error: unknown; readonly unsure: number }[] = [];
   /** Set before the error is known, because the search for a wrong record takes time. */
   #hasFailed = false;
@@ -303,7 +309,7 @@ class Pass {
     };
   }
 
-  /** Begins the hold at the first object, and says what the feature level cannot do for this one. */
+  /** Begins the hold at the first object, and warns about what the feature level cannot do for this object. */
   async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
     const { keyspace, operate, writes, keepWork, replace } = this.#parts;
     if (keyspace === undefined) return;
@@ -429,14 +435,15 @@ class Pass {
         throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
       }
     } catch (error) {
-      // Whatever became of the call, it has written nothing.
+      // Whatever the outcome of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
     }
   }
 
   /**
-   * A page ends before it passes its size, so only a single large object exceeds it. Only with a page of its own is it
-   * known whether an object was written, and so is to get its further timers, or to be named as a conflict.
+   * A page ends before it exceeds its size, so only a single large object is larger. The result for an object is known
+   * only if it has a page of its own. That result decides whether it gets its further timers, or is named as a
+   * conflict.
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
@@ -463,7 +470,7 @@ class Pass {
     for (const { error } of this.#failures) throw error;
   }
 
-  /** Resolves when the open page of the shard is on its way. */
+  /** Resolves when the shard's open page has been sent. */
   async #flush(shardId: ShardId): Promise<void> {
     const { entries: all = [] } = this.#pages.get(shardId) ?? {};
     this.#pages.delete(shardId);
@@ -514,7 +521,7 @@ class Pass {
     }
   }
 
-  /** False if there is no need or no room. */
+  /** False if postponing is not needed, or the memory for it is used up. */
   #postpone(entry: Entry): boolean {
     if (!this.#parts.writes || this.#postponed.bytes > POSTPONED_BYTES_MAX) return false;
     this.#postponed.entries.push(entry);
@@ -536,7 +543,7 @@ class Pass {
     }
   }
 
-  /** A host refuses a page as a whole, at its first wrong record. */
+  /** A host rejects a page as a whole, at its first invalid record. */
   async #firstRefused(entries: readonly Entry[]): Promise<Entry | undefined> {
     for (const entry of entries) {
       const error = await this.#askShard(entry.shardId, [entry.record]).catch((thrown: unknown) => thrown);
@@ -564,7 +571,7 @@ class Pass {
   }
 }
 
-/** Makes the checks that need no definition. A null, as databases give it, means that the field is missing. */
+/** Makes the checks that need no definition. A null, as databases return it, means that the field is missing. */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
   const what = nameOf(given);
@@ -581,7 +588,8 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${shown(wakeAt)}, expected a number of milliseconds since 1970`);
   }
-  // Not even null counts as missing: jq makes it from an export without revisions, and `replace` would then overwrite.
+  // Here null does not count as missing: jq produces it from an export without revisions, and `replace` would then
+  // overwrite.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkProvenance(

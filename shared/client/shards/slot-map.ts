@@ -1,8 +1,8 @@
 /**
  * The shards of one keyspace by slot, as the registry of a host knows them. It follows the registry until `close`.
  *
- * Invariants: a slot that once had a shard keeps it until the registry names another one, so calls go on while no host
- * can be followed. A list of shards has each slot once, although the children of a split may arrive one by one.
+ * Invariants: a slot that once had a shard keeps it until the registry names another one, so calls continue while no
+ * host can be followed. A list of shards covers each slot once, although the children of a split may arrive one by one.
  */
 import { defined } from "../../assert.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
@@ -17,7 +17,7 @@ type Slots = Float64Array;
 type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
 
 export class SlotMap {
-  /** Called when shards have got the name of the wanted keyspace, as those of a promoted copy do. */
+  /** Called when other shards take over the name of the wanted keyspace, as when a restored keyspace is promoted. */
   onPromotion: (() => void) | undefined;
   /** Called after each batch of changes of the registry. */
   onChange: (() => void) | undefined;
@@ -26,12 +26,12 @@ export class SlotMap {
   #wanted: string | undefined;
   readonly #keyspaces = new Map<string, Slots>();
   readonly #byShard = new Map<ShardId, Slots>();
-  /** The keyspace of each shard that has one at present. */
+  /** The keyspace of each shard that currently belongs to one. */
   readonly #owners = new Map<ShardId, string>();
   /** The slots that each shard has, or had last. */
   readonly #ranges = new Map<ShardId, ShardSlots>();
   readonly #retired = new Set<ShardId>();
-  /** Copies from a backup, which never count as the only keyspace. */
+  /** Keyspaces that were restored from a backup. They never count as the only keyspace. */
   readonly #copies = new Set<string>();
   #creating: readonly string[] = [];
   #isCurrent = false;
@@ -78,7 +78,7 @@ export class SlotMap {
     return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
   }
 
-  /** The shard that has a key now, under the name of the keyspace that `shardId` has or had. */
+  /** The shard that has a key now, in the keyspace with the name that `shardId`'s keyspace has or had. */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
   /** True if the shard was split, so that `locate` names a successor, which continues the shard's history. */
@@ -97,7 +97,10 @@ export class SlotMap {
     };
   }
 
-  /** Resolves to the shard of a slot in any keyspace. It waits only for a keyspace in creation, up to `timeoutMs`. */
+  /**
+   * Resolves to the shard of a slot in any keyspace. It waits only for a keyspace that is being created, up to
+   * `timeoutMs`.
+   */
   async within(keyspace: string, slot: number, timeoutMs = 0): Promise<ShardId> {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     if (this.#creating.includes(keyspace)) await this.#created(keyspace, timeoutMs, slot);
@@ -142,7 +145,10 @@ export class SlotMap {
     }));
   }
 
-  /** The shards that share exactly these slots. Undefined while one is missing, or has lost a part of its range. */
+  /**
+   * The shards that together cover exactly these slots. Undefined while one is missing, or has lost a part of its
+   * range.
+   */
   #listed(slots: Slots | undefined, { firstSlot = 0, lastSlot = SLOTS - 1 } = {}): ShardId[] | undefined {
     const shardIds: ShardId[] = [];
     for (let slot = firstSlot; slot <= lastSlot; ) {
@@ -155,7 +161,7 @@ export class SlotMap {
     return shardIds;
   }
 
-  /** Resolves when the keyspace is no longer in creation, or has the shard of `slot`. */
+  /** Resolves when the keyspace is no longer being created, or has the shard of `slot`. */
   async #created(keyspace: string, timeoutMs: number, slot = -1): Promise<void> {
     let signal: AbortSignal | undefined;
     while (this.#creating.includes(keyspace) && !this.#slots(keyspace)?.[slot]) {
@@ -237,7 +243,10 @@ export class SlotMap {
     return [...new Set(this.#owners.values())].filter((name) => !this.#copies.has(name));
   }
 
-  /** A host that lags gives a parent its slots back for a while, and the registry does not tell of its children again. */
+  /**
+   * A lagging host can report a split parent with its slots for a while, and the registry does not report the children
+   * again.
+   */
   #fillAgain(): void {
     for (const shardId of this.#owners.keys()) this.#fill(shardId);
   }

@@ -1,8 +1,8 @@
 /**
- * The open calls of a page. After a lost connection they are sent again, in their order and under their ids, and the
- * hosts apply each id once.
+ * The open calls of a browser client. After a lost connection they are sent again, in order and under the same ids, and
+ * the hosts apply each id once.
  *
- * Invariants: a call keeps its `latestMs` unless its only attempt was certainly refused, because the hosts forget an
+ * Invariants: a call keeps its `latestMs` unless its only attempt was certainly rejected, because the hosts forget an
  * answer at that time. `confirmed` never includes a call that may be sent again.
  */
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
@@ -34,13 +34,13 @@ interface Call {
 
 export class Calls {
   readonly #link: Link;
-  /** Pages without HTTPS have no `randomUUID`. */
+  /** The id of this client. Web pages without HTTPS have no `randomUUID`. */
   readonly #page = crypto.getRandomValues(new Uint32Array(4)).join("-");
   /** The calls without a result, in the order of their ids. */
   readonly #open = new Map<number, Call>();
   /** Calls to send on this connection. */
   #waiting = new Set<Call>();
-  /** The calls that the server counts as open, also those that the page has given up. */
+  /** The calls that the server counts as open, including those that the client has given up. */
   readonly #sent = new Map<number, Backlog<Call>>();
   /** By object. A backlog exists while it has calls in `#open` or `#sent`. */
   readonly #backlogs = new Map<string, Backlog<Call>>();
@@ -105,7 +105,7 @@ export class Calls {
     });
   }
 
-  /** The next request, if the server has room for another call. */
+  /** The next request, if the server's limit allows another open call. */
   next(): Uint8Array | undefined {
     const { welcome, timeMs } = this.#link;
     for (let call = this.#nextWaiting(); call !== undefined; call = this.#nextWaiting()) {
@@ -186,7 +186,7 @@ export class Calls {
 
   #onFailure(call: Call, failure: Failure): void {
     const { timeMs, outcome, code } = failure;
-    // A refusal of the last attempt says nothing about earlier ones, unless it is the answer of the command itself.
+    // A rejection of the last attempt says nothing about earlier ones, unless it is the answer of the command itself.
     const isKnown = call.attempts === 1 || code === "DL_ERR_COMMAND_FAILED";
     if (timeMs !== undefined && isKnown && outcome === "rejected" && call.corrections < CORRECTIONS_MAX) {
       call.corrections += 1;

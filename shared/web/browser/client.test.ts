@@ -1,4 +1,4 @@
-/** Tests the client of pages against a scripted socket, with the test's own time. */
+/** Tests the browser client against a scripted socket, on a mock clock. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -90,7 +90,7 @@ test("pauses between attempts double, and a silent connection is replaced", asyn
   const { sockets, welcome, lose, pass, reply, sent, reasons, page } = begin(t);
   for (const pauseMs of [250, 500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000]) {
     const before = sockets.length;
-    // A server that ends each connection at once is not asked more often than one that is down.
+    // A server that closes each connection immediately is not dialled more often than one that is down.
     if (before === 3) welcome();
     lose();
     await pass(pauseMs - 50);

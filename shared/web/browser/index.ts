@@ -1,6 +1,7 @@
 /**
- * `import { connect } from "drumline/browser"`: calls, watches and follows objects from a page, through the `attach` of
- * the application's web server. Nothing that this file imports may need Node, not even for its types.
+ * `import { connect } from "drumline/browser"`: calls, watches and follows objects from a web page, through the gateway
+ * that `attach` adds to the application's web server. Nothing that this file imports may need Node, not even for its
+ * types.
  */
 
 import { OpError } from "../../errors.js";
@@ -21,9 +22,9 @@ export type { ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 export { isRefusal, Refusal } from "../../objects/refusal.js";
 export type { Address, ConnectionState, Socket, SocketClass } from "./link.js";
 
-/** Options of `connect` in a page. */
+/** Options of the browser client's `connect`. */
 export interface BrowserOptions {
-  /** Time limit of each call in milliseconds, with the wait for a connection. Default 30,000, at most 240,000. */
+  /** Timeout of each call in milliseconds, including the wait for a connection. Default 30,000, at most 240,000. */
   readonly timeoutMs?: number | undefined;
   /**
    * Called with the first state, and after each change of the state or the reason. `reason` says why a connection or an
@@ -36,29 +37,29 @@ export interface BrowserOptions {
   readonly WebSocket?: SocketClass | undefined;
 }
 
-/** Options for all calls of one handle in a page. */
+/** Options for all calls of one handle in a browser client. */
 export interface BrowserObjectOptions {
   /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
   readonly signal?: AbortSignal | undefined;
-  /** Replaces the time limit of `connect`. */
+  /** Overrides the `timeoutMs` of `connect`. */
   readonly timeoutMs?: number | undefined;
 }
 
 const TIMEOUT_MS = 30_000;
 const CLOSED = "the page has closed its connection";
-/** JavaScript asks every object for these, for example `then` when an async function returns it. */
+/** JavaScript reads these properties of any object, for example `then` when an async function returns the object. */
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
 /**
  * Opens a WebSocket from a web page to the gateway that `attach` has added to your web server, and returns a client for
- * the objects. It returns at once, and calls wait for the connection.
+ * the objects. It returns immediately, and calls wait for the connection.
  *
  * `url` is the `path` of `attach`, and may be relative to the page. If it is a function, it is called before each
- * attempt to connect, so its URL can carry a fresh token. It may be asynchronous, and is asked once more before the
+ * attempt to connect, so its URL can carry a fresh token. It may be asynchronous, and is called once more before the
  * state becomes `refused`. Throws DL_ERR_INVALID_ARGUMENT.
  *
  * While a server renders the page, a client with a relative URL or an asynchronous function does not connect, and its
- * calls fail at once.
+ * calls fail immediately.
  *
  * @example
  * ```ts
@@ -76,7 +77,7 @@ export function connect(url: Address, options: BrowserOptions = {}): BrowserClie
   return new BrowserClient(url, options);
 }
 
-/** The client of a web page. It reconnects by itself until it is closed or refused. Made by `connect`. */
+/** The browser client, which `connect` returns. It reconnects automatically until it is closed or refused. */
 export class BrowserClient {
   readonly #link: Link;
   readonly #calls: Calls;
@@ -85,7 +86,7 @@ export class BrowserClient {
   readonly #keepsLoops: boolean | undefined;
   readonly #listeners = new Set<() => void>();
   #caller: string | undefined;
-  /** The last id before a `reconnect` that has not led to a connection yet. Later calls belong to the next login. */
+  /** While a `reconnect` has not connected yet, the last call id before it. Later calls belong to the next login. */
   #lastIdOfLogin = Infinity;
   /** @internal */
   [IS_LOGGED_OUT] = false;
@@ -101,9 +102,10 @@ export class BrowserClient {
       const { state, reason } = this;
       if (state === "refused" || state === "open") this[IS_LOGGED_OUT] = state === "refused";
       this.#failIfEnded();
-      // `onState` is written for a page, and may use its globals.
+      // `onState` is written for a browser and may use its globals, so it is not called during server-side rendering.
       if (this.#link.isIdle) return;
-      // The application's functions run later and by themselves, so that their exceptions cannot break the client.
+      // Each callback of the application runs in a microtask of its own, so that its exceptions cannot break the
+      // client.
       queueMicrotask(() => onState?.(state, reason));
       for (const listener of this.#listeners) queueMicrotask(() => this.#listeners.has(listener) && listener());
     };
@@ -124,12 +126,15 @@ export class BrowserClient {
     onChange();
   }
 
-  /** The present state of the connection. */
+  /** The current state of the connection. */
   get state(): ConnectionState {
     return this.#link.state;
   }
 
-  /** Why the last connection or attempt has ended, as a text for people. Empty at first, and while the state is `open`. */
+  /**
+   * Why the last connection or attempt has ended, in human-readable form. Empty at first, and while the state is
+   * `open`.
+   */
   get reason(): string {
     return this.#link.reason;
   }
@@ -141,7 +146,7 @@ export class BrowserClient {
 
   /**
    * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods:
-   * `object<typeof Room>("room", "lobby")`. The calls of one page to one object run in their order, and each command
+   * `object<typeof Room>("room", "lobby")`. The calls of one client to one object run in order, and each command runs
    * once. A method rejects with the `Refusal` that the object threw, or with an OpError.
    */
   object<Definition extends ObjectDefinition>(
@@ -172,9 +177,9 @@ export class BrowserClient {
   }
 
   /**
-   * Yields the appended rows of a collection in order, first those that it has and then each new one, without a gap or
-   * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and made again.
-   * To go on later, give the `cursor` of the last row as `after`.
+   * Yields the appended rows of a collection in order, first the existing rows and then each new one, without a gap or
+   * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and recreated. To
+   * resume later, pass the `cursor` of the last row as `after`.
    */
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
     type: Definition | string,
@@ -201,9 +206,9 @@ export class BrowserClient {
   }
 
   /**
-   * Connects anew at once, for example after a login. Handles and running loops go on, and so do open calls unless
-   * another user has logged in. Calls that you make afterwards belong to the new login. Loops outlast the state `refused`
-   * only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
+   * Reconnects immediately, for example after a login. Handles, watches and `follow` loops continue, and so do open
+   * calls unless another user has logged in. Calls that you make afterwards belong to the new login. Watches and
+   * `follow` loops survive the state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
    */
   reconnect(): void {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", CLOSED);
@@ -221,7 +226,7 @@ export class BrowserClient {
   }
 
   #onWelcome({ caller }: Welcome): void {
-    // Under another name the hosts would not recognize a repeat, and the call would be another user's.
+    // Under another user's name, the hosts would not recognize a repeated call, and would run it as that user.
     if (caller !== (this.#caller ?? caller)) {
       this.#calls.failAll("DL_ERR_NOT_LOGGED_IN", "another user has logged in", this.#lastIdOfLogin);
     }

@@ -1,9 +1,10 @@
 /**
- * What `drumline/react` needs of the client beyond its public API. The symbols are registered, because the client may be
- * the file that `attach` serves. That file may be of version 0.4, which has only `ORIGIN`.
+ * What `drumline/react` needs of the client beyond its public API. The symbols come from `Symbol.for`, because the
+ * client may be a separate bundle: the file that `attach` serves. That file may be of version 0.4, which has only
+ * `ORIGIN`.
  */
 
-/** A property of each handle: the object that it stands for. Two handles of one object are not the same value. */
+/** A property of each handle that identifies its object. Two handles of one object are not the same value. */
 export const ORIGIN = Symbol.for("drumline.origin");
 
 export interface Origin<Client> {

@@ -1,6 +1,6 @@
 /**
- * The WebSocket of a page: connects again with backoff, notices silence, and keeps the server's rate. It holds no
- * messages. When it may send, it asks for the next one, so nothing stale is left over from a lost connection.
+ * The WebSocket of a browser client. It reconnects with backoff, detects silence, and obeys the server's rate limit. It
+ * buffers no messages: when it may send, it asks its user for the next one, so a lost connection leaves nothing stale.
  */
 
 import { backoffMs } from "../../backoff.js";
@@ -18,7 +18,7 @@ import { decodeEnvelope, encode } from "./values.js";
 
 /**
  * `connecting`: before the first connection, and after a lost one; calls wait. `refused`: the server does not know the
- * user; it lasts until `reconnect`. `closed`: the page called `close`, which is final.
+ * user; it lasts until `reconnect`. `closed`: the application has called `close`, which is final.
  */
 export type ConnectionState = "connecting" | "open" | "refused" | "closed";
 
@@ -37,7 +37,7 @@ export interface Socket {
 /** The class `WebSocket` of browsers, or one like it. */
 export type SocketClass = new (url: string, protocol: string) => Socket;
 
-/** Where a page connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
+/** Where a browser client connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
 export type Address = string | URL | (() => string | URL | PromiseLike<string | URL>);
 
 export interface LinkUser {
@@ -62,22 +62,22 @@ interface Browser {
 
 const BACKOFF_MS = 250;
 const BACKOFF_MAX_MS = 10_000;
-/** Only a connection that has lasted this long resets the backoff, because a server may end each one at once. */
+/** Only a connection that has lasted this long resets the backoff, because a server may close each one immediately. */
 const STABLE_MS = 5_000;
-/** Longer than the server waits for `authenticate`. */
+/** The time limit for the welcome. It is longer than the server waits for `authenticate`. */
 const WELCOME_MS = 15_000;
-/** Time for any message to arrive while the connection is probed. */
+/** While the connection is probed, some message must arrive within this time. */
 const PROBE_MS = 4_000;
 /** After these events the network may have changed, so the link is probed. `visibilitychange` bubbles from the document. */
 const PROBE_EVENTS = ["online", "visibilitychange"];
-/** Intervals of the heartbeat without any message after which the connection counts as lost. */
+/** The connection counts as lost after this many heartbeat intervals without any message. */
 const SILENT_BEATS = 2.5;
-/** If the two clocks of this machine move apart by more than this, it has slept. */
+/** If the wall clock and the monotonic clock drift apart by more than this, the machine has been asleep. */
 const SLEPT_MS = 5_000;
 
 type Timer = ReturnType<typeof setTimeout>;
 
-/** Varies a pause, so that the pages of a restarted server do not come back at the same moment. */
+/** Randomizes a pause, so that the clients of a restarted server do not all reconnect at the same moment. */
 export function jittered(ms: number): number {
   return ms * (0.5 + Math.random());
 }
@@ -86,14 +86,16 @@ export class Link {
   state: ConnectionState = "connecting";
   /** Why the last connection or attempt has ended. */
   reason = "";
-  /** True outside a page if the client cannot connect there, as while a server renders. It then does nothing. */
+  /**
+   * True if the client runs outside a browser and cannot connect, as in server-side rendering. It then does nothing.
+   */
   readonly isIdle: boolean = true;
-  /** The welcome of the present connection, or of the last connection. */
+  /** The welcome of the current connection, or of the last connection. */
   welcome: Welcome | undefined;
   readonly #user: LinkUser;
-  /** The reply that arrives in parts, for each lane. */
+  /** For each lane, the buffer of the reply that is arriving in parts. */
   readonly #wholes = new Map<number, Uint8Array>();
-  /** Set while the present attempt uses the promise of an address function. */
+  /** Set while the current attempt uses the promise of an address function. */
   #asking: object | undefined;
   #socket: Socket | undefined;
   #allowance: Allowance | undefined;
@@ -121,7 +123,7 @@ export class Link {
     else this.#listen("add");
   }
 
-  /** The time of the hosts. It does not depend on the date of this machine, which may be wrong. */
+  /** The time of the hosts. It does not depend on this machine's clock, which may be wrong. */
   get timeMs(): number {
     return performance.now() + this.#timeOffsetMs;
   }
@@ -148,7 +150,7 @@ export class Link {
     }
   }
 
-  /** Sends an acknowledgment at once. Acknowledgments do not count for the rate. */
+  /** Sends an acknowledgment immediately. Acknowledgments do not count towards the rate limit. */
   acknowledge(request: Request): void {
     if (this.state === "open") this.#socket?.send(encode(request) as never);
   }
@@ -173,7 +175,7 @@ export class Link {
     for (const type of PROBE_EVENTS) (globalThis as Browser)[`${how}EventListener`]?.(type, this.#probe);
   }
 
-  /** A server of version 0.3 cannot be asked, so its connection is replaced unless a message happens to arrive. */
+  /** A server of version 0.3 cannot be pinged, so its connection is replaced unless a message happens to arrive. */
   readonly #probe = (event?: { readonly type: string }): void => {
     if (event?.type !== "online" && (globalThis as Browser).document?.hidden) return;
     this.#failures = 0;
@@ -200,7 +202,10 @@ export class Link {
     }
   };
 
-  /** Returns false if it makes no attempt: a server that renders must not go on asking for the tokens of a page. */
+  /**
+   * Returns false if it makes no attempt. During server-side rendering, it must not keep calling the address function
+   * for tokens.
+   */
   #connect(mayRender: boolean): boolean {
     const { address } = this.#user;
     const url = typeof address === "function" ? address() : address;
@@ -228,7 +233,7 @@ export class Link {
     this.#socket = socket;
     socket.binaryType = "arraybuffer";
     on("message", ({ data }: { data: ArrayBuffer }) => this.#onMessage(new Uint8Array(data)));
-    // Not every implementation reports `close` after `error`. Those of browsers give no message.
+    // Not every WebSocket implementation reports `close` after `error`. In browsers, the error has no message.
     on("error", ({ message }: { message?: string }) => this.#onLost(message || "the connection failed"));
     on("close", ({ code, reason }: { code: number; reason: string }) => {
       const isRefused = code === CLOSE_NOT_LOGGED_IN;

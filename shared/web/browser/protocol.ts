@@ -1,26 +1,27 @@
 /**
- * The messages between a page and the web server. Each is one binary WebSocket message that holds one encoded value
- * (shared/objects/value.ts). Arguments, answers and rows are encoded values inside it, which the server passes on.
+ * The messages between a browser client and the web server. Each is one binary WebSocket message that holds one encoded
+ * value (shared/objects/value.ts). Arguments, answers and rows are encoded values inside it, which the server passes
+ * on.
  *
- * Invariant: a page may stay open while the server is upgraded. A change that an older page or server would misread
- * needs another `PROTOCOL`. Both sides ignore fields that they do not know.
+ * Invariant: a browser client may stay open while the server is upgraded. A change that an older client or server would
+ * misread needs another `PROTOCOL`. Both sides ignore fields that they do not know.
  */
 import type { Outcome } from "../../errors.js";
 import type { Position } from "../../objects/cursor.js";
 
 /** The subprotocol of the WebSocket. */
 export const PROTOCOL = "drumline.1";
-/** Closes the connection of a page without a login. After every other code the page connects again. */
+/** The close code for a client that is not logged in. After every other code, the client reconnects. */
 export const CLOSE_NOT_LOGGED_IN = 4401;
-/** The longest time limit of a call. With `LATE_MS` it stays below the time for which hosts keep an answer. */
+/** The longest timeout of a call. Together with `LATE_MS`, it stays below the time for which hosts keep an answer. */
 export const TIMEOUT_MAX_MS = 240_000;
-/** Time after the page has stopped waiting in which hosts still accept an attempt. */
+/** Hosts still accept an attempt for this long after the client has stopped waiting. */
 export const LATE_MS = 30_000;
-/** A watch or `follow` pauses when the page has not reported this many of its bytes as taken. */
+/** A watch or `follow` pauses while the client has not reported this many of its bytes as consumed (`taken`). */
 export const WINDOW_BYTES = 1024 * 1024;
-/** A page reports taken bytes in portions of at least this size. */
+/** A client reports consumed bytes in portions of at least this size. */
 export const TAKEN_BYTES = 64 * 1024;
-/** For the rate, a message counts once more for each full `COUNTED_BYTES` of its size. */
+/** For the rate limit, a message counts once more for each full `COUNTED_BYTES` of its size. */
 const COUNTED_BYTES = 16 * 1024;
 
 /** A command or query of one object. */
@@ -31,7 +32,10 @@ export interface Invocation {
   readonly args: Uint8Array;
 }
 
-/** `page`, `id`, `latestMs` and `confirmed` become the call id for the hosts (shared/objects/port.ts). */
+/**
+ * `page` identifies the client. Together with `id`, `latestMs` and `confirmed`, it becomes the call id for the hosts
+ * (shared/objects/port.ts).
+ */
 export interface CallRequest extends Invocation {
   readonly kind: "call";
   readonly id: number;
@@ -53,8 +57,9 @@ export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Positi
 }
 
 /**
- * A message from a page to the server. The page answers each `beat` with the same token. A `ping` asks for a `beat`. A
- * page sends its first one right after the welcome, and so tells the server that it reads parts.
+ * A message from a browser client to the server. The client answers each `beat` with the same token. A `ping` asks for
+ * a `beat`. A client sends its first `ping` right after the welcome, which tells the server that it can read `Part`
+ * messages.
  */
 export type Request =
   | CallRequest
@@ -65,7 +70,7 @@ export type Request =
   | { readonly kind: "taken"; readonly id: number; readonly bytes: number }
   | { readonly kind: "beat"; readonly token: number };
 
-/** The first message of the server. It has the limits that a page keeps by itself, and the time of the hosts. */
+/** The server's first message. It has the limits that the client enforces itself, and the time of the hosts. */
 export interface Welcome {
   readonly kind: "welcome";
   readonly caller: string;
@@ -76,9 +81,9 @@ export interface Welcome {
   readonly openCalls: number;
   /** The server obeys `last` and `untilRemoved` of `follow`. Servers before 0.4 would ignore them. */
   readonly hasFollowOptions?: true;
-  /** A server of version 0.3 lacks it, and cuts the connection off for a Date in arguments. */
+  /** A server of version 0.3 lacks this field, and closes the connection if arguments contain a Date. */
   readonly takesDates?: true;
-  /** A server of version 0.3 lacks it, and cuts the connection off for a `ping`. */
+  /** A server of version 0.3 lacks this field, and closes the connection if it gets a `ping`. */
   readonly takesPings?: true;
 }
 
@@ -100,7 +105,7 @@ export interface Rows {
   readonly value: Uint8Array;
   readonly born: number;
   readonly upTo: number;
-  /** For a reader with `untilRemoved`. A removal is its last reply. */
+  /** Set for a reader with `untilRemoved`. "removed" is the last reply that the reader gets. */
   readonly object?: "exists" | "removed";
 }
 
@@ -111,26 +116,26 @@ export interface Failure {
   readonly code: string;
   readonly detail: string | undefined;
   readonly outcome: Outcome;
-  /** The time of the shard, if it refused the call's `latestMs`. */
+  /** The shard's time, if the shard has rejected the call's `latestMs`. */
   readonly timeMs: number | undefined;
   /** The failure is temporary, such as an election, so the client opens a watch or `follow` again. */
   readonly isPassing: boolean;
 }
 
 /**
- * A piece of a large encoded reply. A browser shows only whole messages, so without parts a page could not tell a slow
- * line from a dead one. The parts of one lane come in their order, and other messages may come between them.
+ * A piece of a large encoded reply. A browser delivers only whole messages, so without parts a client could not tell a
+ * slow link from a dead one. The parts of one lane arrive in order, and other messages may come between them.
  */
 export interface Part {
   readonly kind: "part";
   readonly lane: number;
-  /** Offset of `value` in the reply, which has `bytes` in all. */
+  /** The offset of `value` in the reply, whose total size is `bytes`. */
   readonly at: number;
   readonly bytes: number;
   readonly value: Uint8Array;
 }
 
-/** A message from the server to a page. */
+/** A message from the server to a browser client. */
 export type Reply =
   | Welcome
   | Answer
@@ -139,7 +144,10 @@ export type Reply =
   | Part
   | { readonly kind: "beat"; readonly token: number; readonly timeMs: number };
 
-/** A token bucket for the messages of a page. The page's bucket is smaller than the server's, so the page is never cut off. */
+/**
+ * A token bucket for the messages of a browser client. The client's bucket is smaller than the server's, so the client
+ * is never disconnected for its rate.
+ */
 export class Allowance {
   readonly #perMs: number;
   readonly #capacity: number;
@@ -161,7 +169,7 @@ export class Allowance {
     return Math.max(0, (1 - this.#left) / this.#perMs);
   }
 
-  /** Counts a message. A large one leaves a debt. */
+  /** Counts a message. A large one can make the balance negative. */
   spend(bytes: number): void {
     this.#left -= 1 + extraMessagesOf(bytes);
   }

@@ -1,9 +1,10 @@
 /**
- * The watches and `follow` loops of a page. Each is opened again after a lost connection or a passing failure, under a
- * new id, so that late replies to the old id are dropped.
+ * The watches and `follow` loops of a browser client. Each is reopened after a lost connection or a transient failure,
+ * under a new id, so that late replies to the old id are dropped.
  *
  * Invariant: the request of a `follow` always has the position of the last rows that arrived, so no row is lost or
- * repeated. A browser cannot stop reading from a WebSocket, so the server sends only as much as the loop has taken.
+ * repeated. A browser cannot stop reading from a WebSocket, so the server limits what it sends by what the loop has
+ * consumed.
  */
 import { OpError } from "../../errors.js";
 import { cursorOf, type Position, rowOf } from "../../objects/cursor.js";
@@ -30,11 +31,14 @@ interface Subscription {
   wanted: Wanted;
   /** The id of the request; 0 while the server does not have the subscription. */
   id: number;
-  /** Replies that the page's loop has not read yet. A watch keeps only the newest answer. */
+  /** Replies that the application's loop has not read yet. A watch keeps only the newest answer. */
   inbox: (Answer | Rows)[];
-  /** Bytes that are taken and not reported yet. */
+  /** Bytes that were consumed, and are not reported to the server yet. */
   taken: number;
-  /** "left" ends the loop at once. After "removed" or an error, the loop first reads its inbox, and then ends or throws. */
+  /**
+   * "left" ends the loop immediately. After "removed" or an error, the loop first reads its inbox, and then ends or
+   * throws.
+   */
   end: "left" | "removed" | OpError | undefined;
   retry: ReturnType<typeof setTimeout> | undefined;
   wake: () => void;
@@ -114,7 +118,7 @@ export class Subscriptions {
     }
   }
 
-  /** The next request. Stops come first, because they make room on the server. */
+  /** The next request. Stops come first, because they free places in the server's limit of watches. */
   next(): Uint8Array | undefined {
     const stopped = this.#toStop.shift();
     if (stopped !== undefined) return encode({ kind: "stop", id: stopped });
@@ -175,7 +179,7 @@ export class Subscriptions {
     this.#toStop = [];
   }
 
-  /** Ends all loops, also those that begin later. */
+  /** Ends all loops, including those that begin later. */
   endAll(end: "left" | OpError): void {
     this.#end = end;
     for (const subscription of this.#all) this.#finish(subscription, end);
@@ -219,7 +223,7 @@ function optionErrorOf(wanted: Wanted, welcome: Welcome | undefined): OpError | 
   return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");
 }
 
-/** A watch that is opened again begins with the present answer, which the loop may have already. */
+/** A reopened watch begins with the current answer, which the loop may already have yielded. */
 function isSame({ refusal, value }: Answer, last: Answer | undefined): boolean {
   if (last === undefined || refusal !== last.refusal || value.length !== last.value.length) return false;
   return value.every((byte, i) => byte === last.value[i]);

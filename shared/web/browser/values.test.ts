@@ -1,4 +1,4 @@
-/** Compares the codec of pages with that of hosts. */
+/** Compares the browser client's codec with the hosts' codec. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -65,7 +65,7 @@ test("a page refuses the integers that a host refuses, and reads the others alik
       throw error;
     }
   };
-  // An integer, and the lengths of a text and of bytes.
+  // The tags of an integer, a string and bytes, each of which is followed by a varint.
   const property = fc.property(fc.constantFrom(5, 7, 9), withRun(fc.uint8Array()), (tag, rest) => {
     const bytes = Uint8Array.of(tag, ...rest);
     assert.deepEqual(

@@ -1,6 +1,7 @@
 /**
- * The bytes of values, for pages. shared/objects/value.ts describes the format; it needs `Buffer`, and is several times
- * as large. values.test.ts compares the two. The reader trusts its input, which comes from the page's own server.
+ * Encodes and decodes values in browsers. shared/objects/value.ts describes the format; that implementation needs
+ * `Buffer`, and is several times as large. values.test.ts compares the two. The reader trusts its input, which comes
+ * from the application's own server.
  */
 
 import { OpError } from "../../errors.js";
@@ -10,7 +11,7 @@ import * as TAG from "./tags.js";
 
 const DEPTH_MAX = 100;
 const SHORT_TEXT = 12;
-/** Far above every limit of a message. It ends the encoding of parts that repeat each other. */
+/** Far above every message limit. It stops the encoding of a value that refers to the same parts many times. */
 const BYTES_MAX = 64 * 1024 * 1024;
 const HALF_SURROGATE = /\p{Surrogate}/u;
 const ALLOWED =
@@ -29,7 +30,10 @@ export function decode(bytes: Uint8Array): unknown {
   return new Reader(bytes, false).value();
 }
 
-/** For messages that only carry encoded values. Their bytes are views, because a copy costs more than all the rest. */
+/**
+ * For messages that only carry encoded values. Byte arrays are returned as views, because copying them would cost more
+ * than the rest of the decoding.
+ */
 export function decodeEnvelope(bytes: Uint8Array): unknown {
   return new Reader(bytes, true).value();
 }
@@ -90,7 +94,7 @@ class Writer {
     for (let i = 0; i < value.length; i++) this.#put([value.charCodeAt(i) & 0xff, value.charCodeAt(i) >> 8]);
   }
 
-  /** It does not ask `instanceof`, because the value may come from another frame. */
+  /** Does not use `instanceof`, because the value may come from another realm, such as an iframe. */
   #container(value: object): void {
     if (this.#path.length === DEPTH_MAX) this.#refuse(`is nested deeper than ${DEPTH_MAX} levels, or contains itself`);
     const kind = Object.prototype.toString.call(value);
@@ -210,7 +214,7 @@ class Reader {
   #text(): string {
     const length = this.#varint();
     const start = this.#at;
-    // The decoder costs more than a loop over the short names of properties.
+    // For short strings such as property names, a loop is faster than the TextDecoder.
     let text = "";
     while (length <= SHORT_TEXT && text.length < length && (this.#bytes[this.#at] ?? 0x80) < 0x80) {
       text += String.fromCharCode(this.#byte());
@@ -220,7 +224,7 @@ class Reader {
     return decoder.decode(this.#take(length));
   }
 
-  /** A TextDecoder would replace the half of a surrogate pair. */
+  /** A TextDecoder would replace an unpaired surrogate. */
   #text16(): string {
     let text = "";
     for (let left = this.#varint(); left > 0; left -= 2) {

@@ -1,4 +1,4 @@
-/** Tests `attach` with the client of pages, on a deployment in this process. */
+/** Tests `attach` with the browser client, on a deployment in this process. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -79,7 +79,7 @@ test("a page calls as its user, with the values and refusals of objects, and in 
   assert.deepEqual(await room.echo(value), value);
   await assert.rejects(room.echo({ at: /a/ }), { code: "DL_ERR_INVALID_ARGUMENT", message: /at.* is a RegExp/ });
   await assert.rejects(room.refuse(), (error) => isRefusal(error, "no") && error.data["at"] instanceof Map);
-  // More than may be open, and more than the rate allows at once.
+  // More calls than may be open, and more than the rate limit allows in one burst.
   const counts = await Promise.all(Array.from({ length: 130 }, () => room.add()));
   assert.deepEqual(
     counts,
@@ -185,7 +185,7 @@ test("a call with a wrong time is corrected, and counts once", async (t) => {
   const { url, stats } = await serve(t);
   const room = pageOf(t, url, "ann").object<Room>("room", "clock");
   assert.equal(await room.add(), 1);
-  // The time of a shard can differ from the one that the server has told.
+  // A shard's time can differ from the time that the server has reported.
   for (const [i, jumpMs] of [-3_600_000, 3_600_000].entries()) {
     const mock = t.mock.getter(Link.prototype, "timeMs", () => Date.now() + jumpMs);
     assert.equal(await room.add(), i + 2);
@@ -440,7 +440,7 @@ test("readers at any position and of any speed share one upstream, and each gets
   assert.deepEqual((await follow("late", 59).next()).value, { key: 61, value: "last" });
   await assert.rejects(follow("ahead", 62).next(), { code: "DL_ERR_OBJECT_REPLACED" });
 
-  // The late reader has read the row by itself. Ann gets it from the feed, which may still pause after the large rows.
+  // The late reader has read the row on its own. Ann gets it from the feed, which may still pause after the large rows.
   await eventually("ann has the row before she loses her right", () => keysOf(early).at(-1) === 61);
   banned.add("ann").add("eve");
   t.after(() => banned.clear());

@@ -1,6 +1,7 @@
 /**
- * `attach`: takes the WebSockets of pages from the application's own HTTP server, and serves them their client. All
- * other requests stay the application's. The rest of this folder, with the package `ws`, is loaded only from here.
+ * `attach` accepts the WebSockets of browser clients on the application's own HTTP server, and serves the client's
+ * script. The application still handles all other requests. The rest of this folder, and the package `ws`, are loaded
+ * only from here.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -15,19 +16,19 @@ import { Monitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
 import type { BrowserRoute } from "./route.js";
 
-/** The pages of one path of one server. Made by `attach`. */
+/** The browser clients of one path of one server. `attach` returns it. */
 export interface Attachment {
   /**
-   * Asks `authenticate` again now, for the connections of one user or for all, and closes those whose login has ended.
+   * Calls `authenticate` again now, for the connections of one user or for all, and closes those whose login has ended.
    * The watches and `follow` loops of the others must pass `authorize` again. Call it after a logout, or when a user
-   * loses a right.
+   * loses a permission.
    */
   recheck(caller?: string): Promise<void>;
   /** Counts since `attach`, for the application's metrics. */
   stats(): PageStats;
   /**
-   * Closes all connections and frees the path; the pages try to connect again. An HTTP server does not close before
-   * this. Closing the client of the objects calls it, too. Idempotent.
+   * Closes all connections and frees the path. The browser clients then try to reconnect. An HTTP server does not close
+   * until this is called. Closing the object client calls it too. Idempotent.
    */
   close(): Promise<void>;
 }
@@ -46,7 +47,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
   const monitor = new Monitor(settings.logger, env);
   const stopping = new AbortController();
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
-    // Node has removed its own listener, and an error without one would end the process.
+    // Node has removed its own error listener, and an error without a listener would crash the process.
     socket.on("error", () => socket.destroy());
     gate
       .then((opened) => opened.admit(request, socket, head))
@@ -74,7 +75,8 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
   const close = async (): Promise<void> => {
     stopServing();
     onClose();
-    // At once, so that pages repeat their calls elsewhere, and get no error of a client that is closing.
+    // Disconnect immediately, so that browser clients repeat their calls on another server, instead of getting errors
+    // from an object client that is closing.
     stopping.abort();
     await (await gate).closed;
   };

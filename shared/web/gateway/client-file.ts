@@ -1,17 +1,17 @@
-/** Serves `drumline/browser` as one file, which the build has bundled, to pages without a bundler. */
+/** Serves `drumline/browser` as one file, which the build has bundled, to web pages that use no bundler. */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { gzipSync } from "node:zlib";
 
-/** The file in the forms in which it is sent. */
+/** The script, plain and compressed. */
 export interface ClientFile {
   readonly script: Buffer;
   readonly compressed: Buffer;
   readonly etag: string;
 }
 
-/** Not at the top level, where a bundler that writes CommonJS allows no `await`. */
+/** A function, because a bundler that writes CommonJS allows no top-level `await`. */
 export async function readClientFile(): Promise<ClientFile> {
   const script = await readFile(new URL("../../../browser.min.mjs", import.meta.url));
   const etag = `W/"${createHash("sha256").update(script).digest("base64url")}"`;
@@ -25,7 +25,7 @@ export function sendClient(
 ): void {
   const isCompressed = /\bgzip\b(?!;\s*q=0(?!\.\d*[1-9]))/.test(headers["accept-encoding"] ?? "");
   const body = isCompressed ? compressed : script;
-  // A browser asks each time whether its copy is the present one. The file is public, so every origin may load it.
+  // A browser revalidates its cached copy each time. The file is public, so every origin may load it.
   const caching = { etag, "cache-control": "no-cache", vary: "accept-encoding", "access-control-allow-origin": "*" };
   if (headers["if-none-match"] === etag) {
     response.writeHead(304, caching).end();

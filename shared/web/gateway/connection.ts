@@ -1,10 +1,10 @@
 /**
- * The connection of one page in a browser: reads its requests, keeps its limits, and calls the hosts in its user's
- * name.
+ * The connection of one browser client. It reads the client's requests, enforces its limits, and calls the hosts in its
+ * user's name.
  *
  * Invariants: the id of a call is derived from the caller, so no browser can name another user's call. The calls to one
- * object run one after the other, so their order survives retries. What a browser makes this process hold is bounded by
- * its limits.
+ * object run one after the other, so their order survives retries. A connection's limits bound the memory that it can
+ * make this process hold.
  */
 
 import { createHash } from "node:crypto";
@@ -37,9 +37,9 @@ import type { Watches } from "./watches.js";
 export const CLOSE = { stopping: 1001, policy: 1008, later: 1013 } as const;
 /** Time that a browser gets to answer a close. */
 const CLOSING_MS = 1_000;
-/** The server lets a browser save up five times as much as the client does, because networks deliver in bursts. */
+/** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
 const BURST_SECONDS = 5;
-/** A larger acknowledgment is padded, and counts for the rate. */
+/** A larger acknowledgment must have been padded, and counts towards the rate limit. */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
 /** Closes a connection, whether the browser answers or not. */
@@ -71,7 +71,10 @@ export class Connection {
   /** Size of the failure replies to watches and `follow` that wait in the sender. */
   #failureBytes = 0;
   readonly #line: Line;
-  /** Set once the page has said that it reads parts. Pages of version 0.3 get each reply at once and whole. */
+  /**
+   * Set once the client has said that it reads parts. Clients of version 0.3 get each reply immediately and in one
+   * piece.
+   */
   #sender: Sender | undefined;
   /** The end of the queue of calls whose answers were dropped. These calls are repeated one after the other. */
   #lastRepeat: Promise<unknown> = Promise.resolve();
@@ -135,13 +138,15 @@ export class Connection {
     else if (!this.signal.aborted) this.#sender.sendUpdate(frame);
   }
 
-  /** Writes a frame at once, ahead of the replies that wait in the sender. */
+  /** Writes a frame immediately, ahead of the replies that wait in the sender. */
   #write(frame: Uint8Array): void {
     // A sender keeps the buffer of the socket small by itself.
     if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
   }
 
-  /** Cuts the page off if too many bytes wait. The next reply does not count, so an answer of any size can be sent. */
+  /**
+   * Disconnects the client if too many bytes wait. The next reply does not count, so an answer of any size can be sent.
+   */
   #isWithinLimit(waitingBytes: number): boolean {
     const { unreadBytes } = this.#context.settings.limits;
     if (waitingBytes > unreadBytes) this.cutOff("unreadBytes", `over ${unreadBytes} bytes are unread`);
@@ -166,7 +171,7 @@ export class Connection {
     const { monitor } = this.#context;
     monitor.stats.cutOff[kind] += 1;
     this.close(CLOSE.policy, reason.slice(0, 120));
-    // An ended login and a silent page are normal, and need no warning.
+    // An ended login and a silent client are normal, and need no warning.
     if (kind === "login" || kind === "silent") return;
     this.#webSocket.pause();
     monitor.warn(`a browser client was disconnected: ${kind}`, { caller: this.caller, reason });
@@ -194,7 +199,7 @@ export class Connection {
     else if (request.kind === "watch" || request.kind === "follow") void this.#subscribe(request);
   }
 
-  /** True for a message that the server has caused, which does not count for the rate. */
+  /** True for a message that the server has asked for, which does not count towards the rate limit. */
   #acknowledges(request: Request): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
     if (request.kind !== "beat" || !this.#line.onAnswer(request.token)) return false;
@@ -204,21 +209,21 @@ export class Connection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new Sender(this.#line, this.#frames, this.#socket);
-    // The page sent its answers to earlier beats before this ping, so an unanswered beat is still on its way there.
+    // The client sent its answers to earlier beats before this ping, so an unanswered beat has not reached it yet.
     else if (!this.#line.awaitsAnswer) this.#line.beat();
   }
 
-  /** Sends the waiting replies and wakes the outlets, when the line has room again. */
+  /** Sends the waiting replies and wakes the outlets, when the link can take more. */
   #resumeSending(): void {
     this.#sender?.flush();
     if (this.isCongested) return;
     for (const outlet of this.#outlets.values()) outlet.wake();
-    // The first outlet to wake may take all the room, so the outlets take turns.
+    // The first outlet to wake may fill the whole window, so the outlets take turns.
     const [first] = this.#outlets.values();
     if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
 
-  /** Counts a message for the rate limit. Returns false if the page was cut off. */
+  /** Counts a message for the rate limit. Returns false if the client was disconnected. */
   #spend(bytes: number): boolean {
     const { env, settings } = this.#context;
     const isAllowed = this.#allowance.waitMs(env.now()) === 0;
@@ -244,7 +249,9 @@ export class Connection {
     this.#lastCalls.set(object, call);
   }
 
-  /** Sends the reply to a call. Returns false if a large answer was dropped, because too much waits for the page. */
+  /**
+   * Sends the reply to a call. Returns false if a large answer was dropped, because too many bytes wait for the client.
+   */
   #answer(reply: Reply | undefined, mayDrop: boolean): boolean {
     if (reply === undefined || this.signal.aborted) return true;
     const onSent = (): void => {
@@ -260,8 +267,9 @@ export class Connection {
   }
 
   /**
-   * Fetches a dropped answer again when there is room for it. The size of an answer is not known before the call, and
-   * keeping all answers would take more memory than `unreadBytes`. A command keeps its id, and so does not run again.
+   * Fetches a dropped answer again when the waiting answers are within the limit. The size of an answer is not known
+   * before the call, and keeping all answers would take more memory than `unreadBytes`. A command keeps its id, and so
+   * does not run again.
    */
   #repeat(request: CallRequest, endMs: number): Promise<unknown> {
     this.#lastRepeat = this.#lastRepeat.then(async () => {
@@ -323,7 +331,7 @@ export class Connection {
       if (!outlet.isOpen) return;
       this.#stop(id);
       const frame = frameOf(failureOf(error, request, caller, monitor));
-      // Outlets pause when the line is congested. Failures do not, so they count against the limit.
+      // Outlets pause when the link is congested. Failures do not, so they count against the limit.
       if (this.#sender === undefined) this.#write(frame);
       else if (this.#isWithinLimit(this.#failureBytes)) {
         this.#failureBytes += frame.length;

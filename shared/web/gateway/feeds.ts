@@ -1,16 +1,17 @@
 /**
  * Serves `follow` to browsers. In this file a page is a page of rows, and a reader is one `follow` of one browser.
  *
- * A reader first reads by itself, in its user's name, which passes `authorize`. When the reader has reached the end, it
- * joins the collection's feed, which reads each new row once for all its readers. A reader that cannot keep up leaves the
- * feed and reads by itself again, so it holds nobody back, and no rows are kept for it.
+ * A reader first reads on its own, in its user's name, so it passes `authorize`. When the reader has reached the end,
+ * it joins the collection's feed, which reads each new row once for all its readers. A reader that cannot keep up
+ * leaves the feed and reads on its own again, so it delays nobody, and no rows are kept for it.
  *
  * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. A reader's
- * position is never before the feed's, so it misses no row. Only a reader's own read decides that its object was replaced.
+ * position is never before the feed's, so it misses no row. Only a reader's own read decides that its object was
+ * replaced.
  *
- * If `authorize` uses the state, each page has a `stamp`: a random id of the state on which the host asked `authorize`.
- * The feed then names its readers in each request, and a reader gets a page only if the host has allowed the reader on
- * that state. Only a reader's own read tells it that it is refused.
+ * If `authorize` uses the state, each page has a `stamp`: a random id of the state on which the host called
+ * `authorize`. The feed then names its readers in each request, and a reader gets a page only if the host has allowed
+ * the reader on that state. Only a reader's own read tells it that it is refused.
  */
 
 import { pause } from "../../env/env.js";
@@ -33,7 +34,10 @@ import { frameOf } from "./frames.js";
 import type { Outlet } from "./outlet.js";
 import type { Context } from "./route.js";
 
-/** Pause of a reader if the object was removed or created between its read and the feed's, so that both can catch up. */
+/**
+ * If the object was removed or created between a reader's read and the feed's, the reader pauses for this long, so that
+ * both can catch up.
+ */
 const CATCH_UP_MS = 250;
 
 /** A feed whose rows took longer than this to reach all sockets pauses for as long. */
@@ -56,7 +60,7 @@ export class Feeds {
     this.#context = context;
   }
 
-  /** Resolves when the browser has left, or was told of the removal that it waits for. */
+  /** Resolves when the browser has left, or when a reader with `untilRemoved` was told of the removal. */
   async serve(followed: Followed, reader: Reader): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
@@ -72,8 +76,9 @@ export class Feeds {
         return;
       }
       reader.stamp = page.stamp;
-      // The browser must know all of its position, to go on from there after a lost connection. The first reply leaves even
-      // without rows: it says where `last` begins, and tells a hook that was refused before that it is allowed now.
+      // The browser must know its complete position, to resume from there after a lost connection. The first reply is
+      // sent even without rows: it says where `last` begins, and tells a React hook that was refused before that it is
+      // allowed now.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
         const reply = advance(reader, page, encodeValue(page.rows, "rows"));
@@ -91,14 +96,14 @@ export class Feeds {
   }
 }
 
-/** Moves the reader behind the page, and returns the reply that brings it these rows. */
+/** Advances the reader's position past the page, and returns the reply with these rows. */
 function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, value: Uint8Array): Rows {
   position.born ||= born;
   position.after = Math.max(position.after, upTo);
   return { kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after };
 }
 
-/** A page, and the readers for whom it was asked. */
+/** A page, and the readers for which it was requested. */
 interface Delivery {
   readonly page: FollowedPage;
   readonly readers: readonly Reader[];
@@ -134,7 +139,7 @@ class Feed implements Position {
     this.#ending.signal.addEventListener("abort", onEnd);
   }
 
-  /** Resolves when the reader has left, or must read by itself. Rejects if the browser should ask again later. */
+  /** Resolves when the reader has left, or must read on its own. Rejects if the browser should ask again later. */
   join(reader: Reader): Promise<void> {
     const { outlet } = reader;
     return new Promise((resolve, reject) => {
@@ -177,7 +182,8 @@ class Feed implements Position {
       } catch (error) {
         if (!isRefused(error)) throw error;
         this.#release([...this.#readers.keys()].filter((reader) => reader.caller === caller));
-        // Other readers may have lost their right too. One read finds them all; a watch would take a round trip for each.
+        // Other readers may have lost their permission too. One read finds them all; a watch would take a round trip
+        // for each.
         if (!(await this.#readNext())) return;
       }
     }
@@ -188,14 +194,14 @@ class Feed implements Position {
     for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
       const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
       if (!this.#adopt(tail)) return;
-      // A reader who has lost its right learns that without a new row.
+      // A reader that has lost its permission must learn that even if there is no new row.
       let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
       for (; isDue || this.after < tail.last; isDue = false) if (!(await this.#readNext())) return;
     }
     throw new OpError("DL_ERR_CLOSED");
   }
 
-  /** Brings the next page to the readers. False if the collection is gone or replaced, or no reader is left. */
+  /** Delivers the next page to the readers. False if the collection is gone or replaced, or no reader is left. */
   async #readNext(): Promise<boolean> {
     const readers = [...this.#readers.keys()];
     const isNamed = readers.some(({ stamp }) => stamp !== undefined);
@@ -222,7 +228,7 @@ class Feed implements Position {
       return undefined;
     }
     const { stamp, refused } = page;
-    // The host has not asked for these readers: it is older than 0.4, or its `authorize` has begun to use the state.
+    // The host has not authorized these readers: it is older than 0.4, or its `authorize` has begun to use the state.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
     const names = new Set(refused);
     this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
@@ -251,8 +257,8 @@ class Feed implements Position {
   }
 
   /**
-   * A large feed takes at most half of the web server's time. Rows that are appended during its pause leave together,
-   * which costs the server and the browsers hardly more than one row.
+   * A large feed takes at most half of the web server's time. Rows that are appended during its pause are sent
+   * together, which costs the server and the browsers hardly more than one row.
    */
   async #broadcast(deliveries: readonly Delivery[]): Promise<void> {
     const { now, timers } = this.#context.env;
@@ -260,9 +266,9 @@ class Feed implements Position {
     const from = this.after;
     for (const delivery of deliveries) this.#deliver(delivery, from);
     if (deliveries.length > 0) this.after = Math.min(...deliveries.map(({ page }) => page.upTo));
-    // The next page is also for those who have joined during this read.
+    // The next page must also cover the readers that have joined during this read.
     for (const { position } of this.#readers.keys()) this.after = Math.min(this.after, position.after);
-    // The frames are written before this.
+    // The frames are written before this promise resolves, so `tookMs` includes the writing.
     await new Promise<void>((resolve) => void timers.soon(resolve));
     const tookMs = now() - beganMs;
     if (tookMs > SLOW_BROADCAST_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);

@@ -1,8 +1,8 @@
 /**
- * Writes the replies of one connection as WebSocket frames (RFC 6455, 5.2), past the package `ws`. So the same bytes can
- * serve many connections, and all frames of one turn leave with one system call.
+ * Writes the replies of one connection as WebSocket frames (RFC 6455, 5.2), bypassing the package `ws`. So the same
+ * bytes can serve many connections, and all frames of one turn of the event loop are sent with one system call.
  *
- * Invariant: only whole frames are written, so the control frames that `ws` writes itself cannot tear one.
+ * Invariant: only whole frames are written, so the control frames that `ws` writes itself never land inside a frame.
  */
 import type { Duplex } from "node:stream";
 import type { Timers } from "../../env/env.js";
@@ -13,7 +13,9 @@ import type { Reply } from "../browser/protocol.js";
 const FINAL_BINARY = 0x82;
 const LENGTH_16 = 126;
 const LENGTH_64 = 127;
-/** This much is written at once, so that the socket's own buffer tells whether the browser keeps up. */
+/**
+ * This many bytes are written without waiting for more, so that the socket's buffer shows whether the browser keeps up.
+ */
 const GATHERED_BYTES_MAX = 16 * 1024;
 
 export function frameOf(reply: Reply): Uint8Array {
@@ -41,7 +43,7 @@ export class FrameWriter {
   #frames: Uint8Array[] = [];
   #bytes = 0;
 
-  /** `isOpen` is false once a closing frame may have left, which no other frame may follow. */
+  /** `isOpen` is false once a close frame may have been sent, because no other frame may follow it. */
   constructor(socket: Duplex, timers: Pick<Timers, "soon">, isOpen: () => boolean) {
     this.#socket = socket;
     this.#timers = timers;

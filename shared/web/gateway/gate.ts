@@ -1,5 +1,6 @@
 /**
- * Admits the connections of pages: checks their origin and their login, and repeats the check of the login.
+ * Admits the connections of browser clients: checks their origin and their login, and checks the login again at
+ * intervals.
  *
  * Invariants: no message is read before `authenticate` has named the caller. A connection has one name, and is closed
  * when `authenticate` returns another name or none, or fails.
@@ -53,13 +54,13 @@ export class Gate {
     this.#waiting.add(socket);
     const verdict = await this.#authenticate(request);
     this.#waiting.delete(socket);
-    // A browser cannot see the status of HTTP, so a refusal is the close code of an accepted WebSocket.
+    // A browser cannot see the HTTP status of an upgrade, so the WebSocket is accepted, and then closed with a code.
     this.#sockets.handleUpgrade(request, socket, head, (webSocket) => {
       const caller = this.#callerOf(verdict, webSocket);
       if (caller === undefined) return;
       const connection = new Connection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
       this.#keep(connection, request);
-      // The user may have logged out after `authenticate` had looked.
+      // The user may have logged out after `authenticate` read the session.
       if (rechecks !== this.#rechecks) void this.#recheck(connection, request);
     });
   }
@@ -130,7 +131,10 @@ export class Gate {
     });
   }
 
-  /** Does not refuse the page, whose cookie may have been renewed meanwhile. The page connects again, and is checked then. */
+  /**
+   * Closes the connection without refusing the client, whose cookie may have been renewed meanwhile. The client
+   * reconnects, and is checked then.
+   */
   async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
     if (typeof verdict === "object" && verdict.caller === connection.caller) connection.authorizeAgain();
@@ -145,7 +149,8 @@ export class Gate {
       const caller = await new Promise((resolve, reject) => {
         const timer = env.timers.after(AUTHENTICATE_MS, () => reject(new Error(`no answer in ${AUTHENTICATE_MS} ms`)));
         cancel = () => timer.cancel();
-        // Middleware keeps the session on the request. Each check gets a view of its own, and so looks it up anew.
+        // Middleware caches the session on the request. Each check gets a fresh view of the request, and so looks the
+        // session up again.
         Promise.resolve(settings.authenticate(Object.create(request))).then(resolve, reject);
       });
       if (caller === undefined || caller === null || caller === false || caller === "") return "login";
@@ -175,13 +180,13 @@ function isAllowedOrigin({ headers, socket }: IncomingMessage, others: readonly 
   if (others.includes(origin)) return true;
   const first = (name: string): string | undefined => headers[name]?.toString().split(",")[0]?.trim().toLowerCase();
   const isSecure = "encrypted" in socket || /^(https|wss)$/.test(first("x-forwarded-proto") ?? "");
-  // A proxy may have ended TLS without saying so.
+  // A proxy may have terminated TLS without saying so.
   const schemes = isSecure ? ["https"] : ["https", "http"];
   const hosts = [first("host"), first("x-forwarded-host")].filter((host) => host !== undefined);
   return schemes.some((scheme) => hosts.some((host) => parseOrigin(`${scheme}://${host}`) === origin));
 }
 
-/** Answers with a status of HTTP, and closes the connection. */
+/** Answers with an HTTP status, and closes the connection. */
 function refuseUpgrade(socket: Duplex, status: number, reason = ""): void {
   const headers = `Connection: close\r\nContent-Type: text/plain\r\nContent-Length: ${Buffer.byteLength(reason)}`;
   socket.on("error", () => socket.destroy());

@@ -1,4 +1,4 @@
-/** Tests the limits of a connection and the reading of its messages, with the test's own time and no hosts. */
+/** Tests the limits of a connection and the parsing of its messages, on a mock clock and without hosts. */
 
 import assert from "node:assert/strict";
 import type { Duplex } from "node:stream";
@@ -64,7 +64,7 @@ async function serve(t: TestContext, more: Partial<AttachOptions>) {
     fire(ms: number): void {
       for (const [call, of] of [...due]) if (of === ms) call();
     },
-    /** Checks that one page was cut off, for this reason, and that another one has not noticed. */
+    /** Checks that one client was disconnected for this reason, and that another client was not affected. */
     async cutOff(kind: keyof typeof monitor.stats.cutOff): Promise<void> {
       await eventually(`a page is cut off: ${kind}`, () => monitor.stats.cutOff[kind] === 1);
       assert.deepEqual([await bystander.call(1, "count"), monitor.stats.pages], [0, 1]);
@@ -88,7 +88,7 @@ for (const flood of ["calls", "pings", "padded calls", "false acknowledgments"])
   test(`messagesPerSecond: ${flood}`, async (t) => {
     const { url, clock, cutOff } = await serve(t, { limits: { messagesPerSecond: 4 } });
     const page = await RawPage.open(t, url, "eve");
-    /** The last of them is a call, which shows that the page is still connected. */
+    /** The last message is a call, which shows that the client is still connected. */
     const spend = async (count: number): Promise<void> => {
       const pad = flood === "padded calls" ? "x".repeat((count - 2) * 16 * 1024) : undefined;
       if (pad !== undefined) await page.call(1, "count", [], { pad });
@@ -139,7 +139,7 @@ test("watches", async (t) => {
 
 test("unreadBytes", async (t) => {
   const reply = encodeValue({ kind: "answer", id: 1, value: LARGE, refusal: undefined }, "");
-  // Two replies with their headers. The socket is corked, so that the buffers of the system take none of it.
+  // Two replies with their headers. The socket is corked, so that the kernel's buffers take none of it.
   const { url, sockets, stats, cutOff } = await serve(t, { limits: { unreadBytes: 2 * (reply.length + 10) } });
   const page = await RawPage.open(t, url, "eve");
   const socket = sockets[1] ?? assert.fail();
@@ -265,7 +265,7 @@ test("fuzz: any bytes are a request that can be checked, or malformed", () => {
       seen.add("accepted");
     } catch (error) {
       if (!(error instanceof MalformedError || error instanceof PublicError)) throw error;
-      // The text of a malformed message is the reason of a close, which has little room.
+      // The error message becomes the reason in a close frame, whose size is limited.
       if (error instanceof MalformedError) assert.match(error.message, /^[ -~]+$/);
       seen.add(error.constructor.name);
     }

@@ -1,22 +1,26 @@
 /**
- * What the server knows about the line to one page: whether the page is still there, and how many bytes are on their
- * way. The buffers of the system and of proxies hide both, so it asks the page. A beat is a mark in the stream, and its
- * answer proves that the page has read everything before it. Tokens are random, so a page must read to answer.
+ * What the server knows about the link to one browser client: whether the client is still there, and how many bytes are
+ * in flight. The buffers of the kernel and of proxies hide both, so the server asks the client. A beat is a mark in the
+ * stream, and its answer proves that the client has read everything before it. Tokens are random, so a client must read
+ * to answer.
  */
 import type { Context } from "./route.js";
 
-/** A page is silent when another heartbeat is due, and this many heartbeats have passed without an answer. */
+/** A client is silent when another heartbeat is due, and this many heartbeats have passed without an answer. */
 const HEARTBEATS_MAX = 2;
-/** A page that sends this much between two heartbeats is not silent: its answers wait behind a large call. */
+/** A client that sends this much between two heartbeats is not silent: its answers wait behind a large call. */
 const UPLOAD_BYTES = 4 * 1024;
-/** A beat follows this many bytes. */
+/** A beat is sent after every this many bytes. */
 const MARK_BYTES = 16 * 1024;
 /** More than `MARK_BYTES`, so that a full window always holds a beat, whose answer opens it again. */
 const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
-/** The window grows by what the line has delivered in about this time. An answer waits as long behind other bytes. */
+/** The window grows by what the link has delivered in about this time. An answer waits as long behind other bytes. */
 const WINDOW_MS = 1_000;
-/** Far more unanswered beats than a full window has. The limit bounds the memory for a page that sends, and never reads. */
+/**
+ * Far more unanswered beats than a full window has. The limit bounds the memory for a client that sends, but never
+ * reads.
+ */
 const MARKS_MAX = 1_024;
 
 export class Line {
@@ -39,7 +43,7 @@ export class Line {
     this.#sendBeat = sendBeat;
   }
 
-  /** The bytes that may be on their way. */
+  /** The number of bytes that may be in flight. */
   get windowBytes(): number {
     return Math.min(WINDOW_BYTES_MAX, WINDOW_BYTES_MIN + this.#recentAt(this.#env.now()));
   }
@@ -81,7 +85,7 @@ export class Line {
     return true;
   }
 
-  /** Returns false if the page is silent. */
+  /** Returns false if the client is silent. */
   countHeartbeat(): boolean {
     if (this.#received >= UPLOAD_BYTES) this.#heartbeats = 0;
     this.#received = 0;

@@ -1,22 +1,22 @@
-/** The counters and warnings of one `attach`. Warnings are rate-limited, so that no page can flood the log. */
+/** The counters and warnings of one `attach`. Warnings are rate-limited, so that no client can flood the log. */
 import type { Env, Logger } from "../../env/env.js";
 import { oncePerMinute } from "../../env/line-budget.js";
 
-/** The counts of one `attach`. The first three are present values, and all others only rise. */
+/** The counts of one `attach`. The first three are current values, and all others only rise. */
 export interface PageStats {
   /** Open connections. */
   pages: number;
-  /** Open watches and `follow` loops of pages. */
+  /** Open watches and `follow` loops of browser clients. */
   watches: number;
   /** Watches on the hosts that serve them. */
   upstreams: number;
-  /** Calls that pages have sent. */
+  /** Calls that browser clients have sent. */
   calls: number;
   /** Calls, watches and `follow` loops that ended with an error, by its code. A `Refusal` is not an error. */
   failures: Record<string, number>;
   /** Connections that were not accepted. `authenticate` counts those for which that function threw or hung. */
   refused: Record<"origin" | "protocol" | "login" | "authenticate" | "connectionsPerCaller", number>;
-  /** Connections that the server has ended, by the limit or another reason. */
+  /** Connections that the server has closed, by the limit that they exceeded or another reason. */
   cutOff: Record<
     "messageBytes" | "messagesPerSecond" | "openCalls" | "unreadBytes" | "malformed" | "silent" | "login",
     number
@@ -41,7 +41,7 @@ export class Monitor {
     this.#mayLog = oncePerMinute(now);
   }
 
-  /** Each message is logged once a minute, so it must hold no text of a page. That belongs in `fields`. */
+  /** Each message is logged once a minute, so it must contain no text from a client. That belongs in `fields`. */
   warn(message: string, fields: object): void {
     if (this.#mayLog(message)) this.#logger.warn(fields, message);
   }

@@ -8,45 +8,48 @@ import { optionsOf } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
 import { shown } from "../../objects/order.js";
 
-/** What one connection of a page may do. The client keeps the first three by itself. */
+/** The limits of one connection of a browser client. The client obeys the first three automatically. */
 export interface PageLimits {
   /** Size of one message, which holds the arguments of a call. Default 1 MiB. */
   readonly messageBytes: number;
-  /** A page may save up for five seconds, and a message counts once more for each 16 KiB. Default 100. */
+  /**
+   * The rate limit, with bursts of up to five seconds' worth. A message counts once more for each 16 KiB. Default 100.
+   */
   readonly messagesPerSecond: number;
   /** Calls that wait for their answers. Default 64. */
   readonly openCalls: number;
   /** Open watches and `follow` loops. One more fails with DL_ERR_SYSTEM_BUSY. Default 64. */
   readonly watches: number;
-  /** Bytes that wait in this server's memory because the page does not read them. Default 8 MiB. */
+  /** Bytes that wait in this server's memory because the client does not read them. Default 8 MiB. */
   readonly unreadBytes: number;
-  /** Connections to this server under one name. Default 100. */
+  /** Connections of one user to this server. Default 100. */
   readonly connectionsPerCaller: number;
 }
 
 /** What `authenticate` returns: the name of the user, or nothing for a request without a login. */
 export type Login = string | undefined | null | false;
 
-/** What pages may reach through `attach`, and who they are. */
+/** What browser clients may call through `attach`, and how their users are identified. */
 export interface AttachOptions {
-  /** Path of the WebSocket, such as "/objects". The client is served below it, as `client.js`. */
+  /** Path of the WebSocket, such as "/objects". The client's script is served below it, as `client.js`. */
   readonly path: string;
-  /** The types that pages may call. Each needs `authorize`. */
+  /** The types that browser clients may call. Each needs `authorize`. */
   readonly types: readonly ObjectDefinition[];
   /**
-   * Returns the name that objects see as `caller`. No name, or a thrown `Refusal`, refuses the page. After any other
-   * exception the page tries again. It is asked again with the same request for as long as the connection is open.
+   * Returns the name that objects see as `caller`. If it returns no name, or throws a `Refusal`, the client is refused.
+   * After any other exception, the client tries again. It is called again with the same request for as long as the
+   * connection is open.
    */
   readonly authenticate: (request: IncomingMessage) => Login | PromiseLike<Login>;
   /** Origins whose pages may connect besides the server's own, such as `https://app.example`. */
   readonly origins?: readonly string[] | undefined;
   /** Limits that differ from the defaults. */
   readonly limits?: Partial<PageLimits> | undefined;
-  /** Interval at which `authenticate` is asked again, in milliseconds. Default 60,000. */
+  /** Interval at which `authenticate` is called again, in milliseconds. Default 60,000. */
   readonly recheckMs?: number | undefined;
   /** Interval of heartbeats in milliseconds. Keep it below the idle timeout of a proxy. Default 15,000. */
   readonly heartbeatMs?: number | undefined;
-  /** Gets each kind of failure at most once a minute; a pino logger fits. Default: warnings of the process. */
+  /** Gets each kind of failure at most once a minute. You can pass a pino logger. Default: process warnings. */
   readonly logger?: Pick<Logger, "warn"> | undefined;
 }
 
@@ -66,11 +69,11 @@ const LIMITS: PageLimits = {
   openCalls: 64,
   watches: 64,
   unreadBytes: 8 * 1024 * 1024,
-  // Times `watches`, this stays below the watches that a host serves.
+  // Multiplied by `watches`, this stays below a host's limit of watches.
   connectionsPerCaller: 100,
 };
 const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
-/** Timers and the package `ws` take 32 bits, and a page multiplies the interval of heartbeats. */
+/** Timers and the package `ws` take 32-bit numbers, and a client multiplies the heartbeat interval. */
 const NUMBER_MAX = 2 ** 29;
 
 const processWarnings: Pick<Logger, "warn"> = {
@@ -96,7 +99,7 @@ export function settingsOf(options: AttachOptions): Settings {
     throw invalid(`${name} of attach is ${shown(value)}, expected a whole number from 1 to ${NUMBER_MAX}`);
   }
   return {
-    // As a browser sends it, with escapes.
+    // Percent-encoded, as a browser sends it.
     path: new URL(path, "http://server").pathname,
     types: typesOf(options.types),
     origins: origins.map(originOf),

@@ -11,11 +11,13 @@ export interface Wire {
 
 export class Outlet {
   readonly id: number;
-  /** Set while the outlet is fed by an upstream. After a call, the outlet gets nothing until it has passed `authorize`. */
+  /**
+   * Set while a watch on the hosts feeds the outlet. Calling it stops the replies until `authorize` has passed again.
+   */
   authorizeAgain: (() => void) | undefined;
   readonly #wire: Wire;
   readonly #ending = new AbortController();
-  /** Bytes that the browser has not reported as taken. */
+  /** Bytes that the browser has not reported as consumed. */
   #untaken = 0;
   #wake: (() => void) | undefined;
 

@@ -1,6 +1,4 @@
-/**
- * Reads the messages of a browser, and decides what a browser may ask for. Everything here is input from a stranger.
- */
+/** Reads the messages of a browser, and decides what a browser may ask for. All input here is untrusted. */
 
 import { MalformedError } from "../../codec/bytes.js";
 import { type ErrorCode, OpError } from "../../errors.js";

@@ -1,4 +1,7 @@
-/** A private room, on real WebSockets: what pages get when the state gives and takes their rights. */
+/**
+ * A private chat room, on real WebSockets: what browser clients get when its state grants and revokes their
+ * permissions.
+ */
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import { open } from "../../../deploy/server/index.js";
@@ -13,7 +16,7 @@ import { PAGE_READERS_MAX } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
 
 const REFUSED = "DL_ERR_NOT_AUTHORIZED";
-/** Of `authorize`, for the collection, by key. */
+/** The number of calls of `authorize` for the collection, by key. */
 const asked = new Map<string, number>();
 
 const Room = today.defineObject("room", {
@@ -54,7 +57,7 @@ const drumline = deployments.memory;
 
 interface Clients {
   readonly client?: today.ObjectClient;
-  /** The one that serves the pages. */
+  /** The object client that serves the browser clients. */
   readonly server?: today.ObjectClient;
 }
 

@@ -1,4 +1,4 @@
-/** Tests the pace of replies on a simulated line, with the test's own time. */
+/** Tests the pacing of replies on a simulated link, on a mock clock. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/kit/fast-check.js";
@@ -18,7 +18,7 @@ const replyOf = (id: number, bytes: number): Reply => ({
   refusal: undefined,
 });
 
-/** A line with buffers of any size, and a page at its end that answers each beat. */
+/** A link with unlimited buffers, and a client at its end that answers each beat. */
 function lineOf(bytesPerSecond: number, roundTripMs: number) {
   let nowMs = 0;
   let freeMs = 0;

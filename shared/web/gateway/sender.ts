@@ -1,8 +1,9 @@
 /**
- * Sends the replies to one page as fast as its line delivers them, and no faster. Bytes that are written cannot be
- * overtaken, so the rest waits here, in two lanes: the answers of calls go before the updates of watches and `follow`.
+ * Sends the replies to one browser client as fast as its link delivers them, and no faster. Bytes that are written
+ * cannot be overtaken, so the rest waits here, in two lanes: the answers of calls go before the updates of watches and
+ * `follow`.
  *
- * Invariants: each lane keeps its order. No message is much larger than `PART_BYTES`, so on any usable line the page
+ * Invariants: each lane keeps its order. No message is much larger than `PART_BYTES`, so on any usable link the client
  * and the server hear from each other between two heartbeats.
  */
 import type { Duplex } from "node:stream";
@@ -12,7 +13,7 @@ import type { Line } from "./line.js";
 export const PART_BYTES = 16 * 1024;
 
 interface Lane {
-  /** Names the lane in its parts. */
+  /** Identifies the lane in `Part` messages. */
   readonly id: number;
   readonly waiting: { readonly frame: Uint8Array; readonly onSent: (() => void) | undefined }[];
   /** Size of all waiting frames. */
@@ -63,14 +64,14 @@ export class Sender {
     }
   }
 
-  /** Sends what the line has room for. */
+  /** Sends as much as fits into the link's window. */
   flush(): void {
     while (!this.#line.isFull && !this.#socket.writableNeedDrain) {
       if (!this.#sendNext(this.#answers) && !this.#sendNext(this.#updates)) return;
     }
   }
 
-  /** Drops what waits. */
+  /** Drops the waiting replies. */
   close(): void {
     for (const lane of [this.#answers, this.#updates]) Object.assign(lane, { waiting: [], bytes: 0, at: 0 });
     this.#onAnswerSent?.();

@@ -1,4 +1,4 @@
-/** Tests the client of pages behind a line that delivers only when the test says so, on a deployment in this process. */
+/** Tests the browser client behind a link that delivers only when the test says so, on a deployment in this process. */
 import assert from "node:assert/strict";
 import { after, type TestContext, test } from "node:test";
 import type { WebSocket } from "ws";

@@ -1,10 +1,10 @@
 /**
- * Serves the watches of browsers. Equal watches of one caller share an upstream, which is a watch on the hosts. Different
- * callers never share an upstream, because a query sees `caller`. A browser that is slow skips answers.
+ * Serves the watches of browsers. Equal watches of one caller share an upstream, which is a watch on the hosts.
+ * Different callers never share an upstream, because a query sees `caller`. A browser that is slow skips answers.
  *
  * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each browser that joins
- * replaces the upstream for all its readers. So does each check of a login, because hosts ask `authorize` again only if
- * it uses the state, and a right may depend on something else.
+ * replaces the upstream for all its readers. So does each check of a login, because hosts call `authorize` again only
+ * if it uses the state, and a permission may depend on something else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";
@@ -18,7 +18,7 @@ interface Shared {
   readonly readers: Set<Outlet>;
   /** Undefined after `dropUpstream`, until a reader wakes and begins a new upstream. */
   upstream: AbortController | undefined;
-  /** The last answer or the error of the present upstream. */
+  /** The last answer or the error of the current upstream. */
   newest: ObjectAnswer | { readonly error: unknown } | undefined;
 }
 
@@ -49,7 +49,7 @@ export class Watches {
         if (newest === undefined || newest === sent || outlet.isBlocked) await outlet.changed();
         else {
           const { value, refusal } = newest;
-          // A new upstream begins with the present answer, which the browser mostly has.
+          // A new upstream begins with the current answer, which the browser usually has already.
           const isKnown = sent !== undefined && sent.refusal === refusal && Buffer.compare(sent.value, value) === 0;
           sent = newest;
           if (!isKnown) outlet.send({ kind: "answer", id: outlet.id, value, refusal });

@@ -1,8 +1,8 @@
 /**
  * `import { useWatch } from "drumline/react"`: hooks on top of the client of `drumline/browser`.
  *
- * Invariant: rendering changes nothing. A loop begins only when React subscribes, which it never does on a server or
- * for a render that it throws away.
+ * Invariant: rendering has no side effects. A loop begins only when React subscribes, which it never does on a server
+ * or for a render that it discards.
  */
 "use client";
 
@@ -20,7 +20,7 @@ import { snapshotOf, subscribe, userOf } from "./stores.js";
 export interface WatchResult<Value> {
   /** The newest answer. Undefined until the first one has arrived, and while nobody is logged in. */
   readonly value: Value | undefined;
-  /** The `Refusal` or `OpError` of the last attempt. The hook tries again, unless no retry can cure the error. */
+  /** The `Refusal` or `OpError` of the last attempt. The hook retries, unless the error is permanent. */
   readonly error: (Error & { readonly code?: string }) | undefined;
 }
 
@@ -28,23 +28,23 @@ export interface WatchResult<Value> {
 export interface FollowResult<Row> {
   /** The rows so far, oldest first. Empty while nobody is logged in. */
   readonly rows: readonly Row[];
-  /** The `OpError` of the last attempt. The hook tries again where it was, unless no retry can cure the error. */
+  /** The `OpError` of the last attempt. The hook retries from its last position, unless the error is permanent. */
   readonly error: (Error & { readonly code?: string }) | undefined;
 }
 
 /** Where `useFollow` begins. Without either option it begins with the first row. */
 export interface UseFollowOptions {
-  /** The `cursor` or the key of the last row that the page has already. */
+  /** The `cursor` or the key of the last row that the application already has. */
   readonly after?: number | string | undefined;
-  /** Begins with the last rows, at most 10,000. With 0 only new rows come. */
+  /** Begins with this many of the last rows, at most 10,000. With 0, only new rows are returned. */
   readonly last?: number | undefined;
 }
 
 /** What `useConnection` returns. */
 export interface ConnectionStatus {
-  /** The present state of the connection. */
+  /** The current state of the connection. */
   readonly state: ConnectionState;
-  /** Why the last connection or attempt has ended, as a text for people. Empty while the state is `open`. */
+  /** Why the last connection or attempt has ended, in human-readable form. Empty while the state is `open`. */
   readonly reason: string;
   /** The name that `authenticate` returned for the last connection. Undefined while nobody is logged in. */
   readonly caller: string | undefined;
@@ -60,8 +60,8 @@ type QueryOf<Definition extends ObjectDefinition, Name> = Signature<
 
 /**
  * Watches a query, and renders the component again with each new answer. Components that watch the same query of the
- * same object with equal arguments share one watch. The handle and the arguments may be made anew in each render.
- * While the handle is `undefined`, the hook watches nothing and has no value.
+ * same object with equal arguments share one watch. The handle and the arguments may be recreated in each render. While
+ * the handle is `undefined`, the hook watches nothing and has no value.
  *
  * @example
  * ```ts
@@ -106,8 +106,8 @@ interface Watchable {
 
 /**
  * Follows a collection of an object, and renders the component again when rows have arrived. Each row is in the list
- * once, also after a lost connection. If the object is removed and made again, the list begins anew.
- * While the handle is `undefined`, the hook follows nothing and has no rows.
+ * once, even after a lost connection. If the object is removed and recreated, the list starts over. While the handle is
+ * `undefined`, the hook follows nothing and has no rows.
  *
  * @example
  * ```ts
@@ -164,7 +164,7 @@ export function useConnection(client: BrowserClient): ConnectionStatus {
     throw invalid("useConnection needs the client that connect of drumline/browser returns");
   }
   const onChange = useCallback((listener: () => void) => client.onChange(listener), [client]);
-  // The last functions give what a server renders, which the first render in the browser must repeat.
+  // Each third argument returns the value for server-side rendering, which the first render in the browser must repeat.
   const state = useSyncExternalStore<ConnectionState>(
     onChange,
     () => client.state,

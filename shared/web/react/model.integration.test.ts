@@ -1,6 +1,6 @@
 /**
- * Runs the hooks in React against a model of a web server, with the test's own time. Each seed draws mounts, unmounts,
- * logins, logouts, invitations, removals, rows, calls and cuts. Every render and every request is checked.
+ * Runs the hooks in React against a model of a web server, on a mock clock. Each seed draws mounts, unmounts, logins,
+ * logouts, invitations, removals, rows, calls and lost connections. Every render and every request is checked.
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
@@ -55,7 +55,7 @@ class Model {
   }
 }
 
-/** One connection. The server reads a request at once, and its replies arrive with the next tick. */
+/** One connection. The server reads a request immediately, and its replies arrive with the next tick. */
 class Socket extends EventTarget {
   binaryType = "";
   /** For each hook whose last reply was an error, the time of that reply. */
@@ -301,7 +301,7 @@ async function run(t: TestContext, seed: number): Promise<void> {
   }
 }
 
-// React asks the window for the present event, and for the element that has the focus.
+// React asks the window for the current event, and for the element that has the focus.
 Object.assign(globalThis, { window: { HTMLIFrameElement: class {} } });
 
 for (const seed of seedsOf(12, 40)) {

@@ -1,4 +1,4 @@
-/** What a store keeps of a watch, and of `follow`. */
+/** The data that a store keeps for a watch, and for `follow`. */
 import type { ObjectWatch } from "../../objects/definition.js";
 import type { CursorRow, FollowOptions } from "../../objects/follow.js";
 import { ON_POSITION, type PositionListener } from "../browser/internals.js";
@@ -13,7 +13,7 @@ export interface Source {
   /** Begins a loop where the last loop ended. `onAccepted` reports a reply of the server that may have no value. */
   open(onAccepted: () => void): ObjectWatch<unknown>;
   add(value: unknown): void;
-  /** True if the error only means that the store must begin anew. */
+  /** True if the error only means that the store must start over. */
   isOutdatedBy(error: unknown): boolean;
   /** The result of the hook, without its `error`. */
   content(): object;
@@ -52,7 +52,7 @@ export function followSource(follow: (start: Start) => ObjectWatch<unknown>, sta
       rows.push(row);
       position = { after: row.cursor };
     },
-    // With `after`, the page has earlier rows of its own, and must learn that they are outdated.
+    // With `after`, the application has earlier rows of its own, and must learn that they are outdated.
     isOutdatedBy: (error) => start.after === undefined && Object(error).code === "DL_ERR_OBJECT_REPLACED",
     content: () => ({ rows: [...rows] }),
   };

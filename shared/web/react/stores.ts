@@ -16,20 +16,20 @@ import { encode } from "../browser/values.js";
 import type { Source } from "./sources.js";
 
 const RETRY_MS = 500;
-/** With jitter a pause has up to 15 s. That leaves 15 s of the promised 30 s for the wait behind other retries. */
+/** With jitter, a pause takes up to 15 s. That leaves 15 s of the promised 30 s for the wait behind other retries. */
 const RETRY_MAX_MS = 10_000;
-/** A page makes at most five retries a second, however many of its hooks have failed. */
+/** A client makes at most five retries per second, however many of its hooks have failed. */
 const RETRY_GAP_MS = 200;
-/** No retry on the same connection can cure these errors. */
+/** A retry on the same connection would fail with these errors again. */
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
-/** The stores of a client are a property of it, so they end with it, and a module that is loaded again finds them. */
+/** A client's stores are a property of the client, so they are collected with it, and a reloaded module finds them. */
 const STORES = Symbol.for("drumline.pageStores");
 
 type Client = BrowserClient & { [STORES]?: PageStores };
 type Timer = ReturnType<typeof setTimeout>;
 
-/** The name of the user who is logged in. A lost connection does not end a login, and a refusal does. */
+/** The name of the user who is logged in. A lost connection does not end a login, but a refusal does. */
 export function userOf(client: BrowserClient): string | undefined {
   return client.state === "refused" || Reflect.get(client, IS_LOGGED_OUT) ? undefined : client.caller;
 }
@@ -64,15 +64,15 @@ class PageStores {
   #isSettling = false;
 
   /**
-   * Waits until React has run all effects of a render. StrictMode subscribes again at once, and so does a component that
-   * takes the place of another one, so a store without components may still be needed.
+   * Waits until React has run all effects of a render. StrictMode subscribes again immediately, and so does a component
+   * that takes the place of another one, so a store without components may still be needed.
    */
   settleSoon(): void {
     if (!this.#isSettling) queueMicrotask(() => this.#settle());
     this.#isSettling = true;
   }
 
-  /** Old loops end before new loops begin, because the server limits the watches of a page. */
+  /** Old loops end before new loops begin, because the server limits the watches of a connection. */
   #settle(): void {
     this.#isSettling = false;
     for (const id of this.lost) {
@@ -89,7 +89,7 @@ class PageStores {
   }
 }
 
-/** Runs the retries of a page that are due, in their order and `RETRY_GAP_MS` apart. */
+/** Runs a client's due retries in order, `RETRY_GAP_MS` apart. */
 class RetryQueue {
   readonly #due = new Set<() => void>();
   #gap: Timer | undefined;
@@ -122,7 +122,7 @@ class Store {
   #snapshot: object | undefined;
   /** The user who was logged in at the last change of the connection. */
   #user: string | undefined;
-  /** The user in whose name the source was read. If that user logs in again, the store goes on where it was. */
+  /** The user in whose name the source was read. If that user logs in again, the store resumes where it was. */
   #owner: string | undefined;
   #loop: ObjectWatch<unknown> | undefined;
   #error: Error | undefined;
@@ -142,7 +142,10 @@ class Store {
     this.#stopListening = client.onChange(() => this.#onConnection());
   }
 
-  /** The client tells its listeners one by one, so React may render the next user before this store has heard of it. */
+  /**
+   * The client calls its listeners one by one, so React may render for the next user before this store knows of the
+   * change.
+   */
   get snapshot(): object | undefined {
     return this.#user === userOf(this.#client) ? this.#snapshot : undefined;
   }
@@ -165,7 +168,7 @@ class Store {
     const isAnotherUser = user !== undefined && user !== (this.#owner ?? user);
     this.#user = user;
     this.#owner = user ?? this.#owner;
-    // An error belongs to its login too: a `Refusal` has data.
+    // An error is private to its user too, because a `Refusal` has data.
     const hasOldError = this.#error !== undefined && (hasChanged || this.#client.state === "open");
     if (isAnotherUser || hasOldError) this.#restart(isAnotherUser);
     else if (hasChanged && this.#snapshot !== undefined) this.#publish();
@@ -212,7 +215,8 @@ class Store {
   #onAnswer(): void {
     this.#error = undefined;
     this.#failures = 0;
-    // The rows of one message come in one turn. A copy of the list and a render for each would take quadratic time.
+    // The rows of one message arrive in one turn. Copying the list and rendering for each row would take quadratic
+    // time.
     this.#publishing ??= setTimeout(() => this.#publish());
   }
 
