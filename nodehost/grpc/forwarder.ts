@@ -21,7 +21,7 @@ import {
   DEFAULT_TIMEOUT_MS,
   GRACE_MS,
   HostLink,
-  HostOrder,
+  HostRanking,
   isOfShard,
   limitOf,
   SilenceError,
@@ -68,7 +68,7 @@ export interface RefusedCall {
 export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #links = new Map<string, HostLink>();
-  readonly #order: HostOrder;
+  readonly #ranking: HostRanking;
   /** Keyed by the metadata of a caller's stream or watch, then by address. The links' streams close when idle. */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
@@ -76,7 +76,7 @@ export class Forwarder {
 
   constructor(options: ForwarderOptions) {
     this.#options = options;
-    this.#order = new HostOrder(options.network?.env ?? REAL_CLIENT_ENV);
+    this.#ranking = new HostRanking(options.network?.env ?? REAL_CLIENT_ENV);
     this.#forwarded = options.metrics?.counter(
       "drumline_forwarded_calls_total",
       "Calls and watches forwarded to another host, which the client did not or could not call directly",
@@ -95,7 +95,7 @@ export class Forwarder {
     const endMs = now() + (refused.timeoutMs || DEFAULT_TIMEOUT_MS);
     const hosts = (await registry.hostsOf(shardId)).filter((host) => host.hostId !== hostId);
     let last = refusal;
-    for (const link of this.#order.of(
+    for (const link of this.#ranking.of(
       hosts.map(({ apiAddress }) => this.#link(apiAddress)),
       "leader",
       shardId,
@@ -105,14 +105,14 @@ export class Forwarder {
       if (link.connection.liveness.isSilent()) continue;
       try {
         const answer = await call(link, Math.floor(leftMs));
-        this.#order.onAnswer(link.address, shardId);
+        this.#ranking.onAnswer(link.address, shardId);
         this.#forwarded?.add();
         return answer;
       } catch (error) {
         if (!isOpError(error)) throw error;
         const isGone = error.code === "DL_ERR_UNREACHABLE";
-        if (isGone) this.#order.onUnreachable(link.address);
-        if (error.code === "DL_ERR_TIMEOUT") this.#order.onTimeout(link.address, shardId);
+        if (isGone) this.#ranking.onUnreachable(link.address);
+        if (error.code === "DL_ERR_TIMEOUT") this.#ranking.onTimeout(link.address, shardId);
         if (!canRetryOnAnotherHost(error)) throw isGone ? brokenConnectionError(link.address, error) : error;
         if (isOfShard(error) || error.code === "DL_ERR_PERMISSION_DENIED") last = error;
       }

@@ -4,12 +4,12 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import { connectivityState, Server, ServerCredentials } from "@grpc/grpc-js";
-import { reservedAddress } from "../../test/kit/hosts.js";
-import { connect } from "../wire/channel.js";
 import { TestCa } from "../../test/kit/certificates.js";
+import { reservedAddress } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { MasterClient } from "../client/index.js";
 import { askHost } from "../client/port.js";
+import { connect } from "../wire/channel.js";
 import { Access } from "./client.js";
 import { GrpcClient } from "./grpc-client.js";
 
@@ -97,7 +97,10 @@ test("an unused channel stops dialling a host that is gone, and connects again w
   t.after(() => client.close());
   client.idleWhenUnused();
   assert.equal(await connect(client, HANG_MS), "refused");
-  await eventually("the channel is idle", () => client.getChannel().getConnectivityState(false) === connectivityState.IDLE);
+  await eventually(
+    "the channel is idle",
+    () => client.getChannel().getConnectivityState(false) === connectivityState.IDLE,
+  );
   const server = new Server();
   t.after(() => server.forceShutdown());
   await promisify(server.bindAsync.bind(server))(address, ServerCredentials.createInsecure());

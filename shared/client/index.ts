@@ -13,7 +13,7 @@ export {
   type ProposeAnswer,
   type ProposeOptions,
 } from "./hosts/host-client.js";
-export type { ReadFrom } from "./hosts/host-order.js";
+export type { ReadFrom } from "./hosts/host-ranking.js";
 export type {
   ChangedShard,
   ManagedHost,

@@ -4,7 +4,7 @@ export { askHost } from "./hosts/ask-host.js";
 export { SilenceError } from "./hosts/call-stream.js";
 export { Connection } from "./hosts/connection.js";
 export { checkUint, HostLink, limitOf } from "./hosts/host-link.js";
-export { HostOrder } from "./hosts/host-order.js";
+export { HostRanking } from "./hosts/host-ranking.js";
 export { Newest } from "./hosts/newest.js";
 export { canRetryOnAnotherHost, isOfShard } from "./hosts/retry.js";
 // `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the question goes through another host.

@@ -26,7 +26,7 @@ export interface Failure {
   readonly headers: OutgoingHttpHeaders;
   readonly json: string;
   /** The cause is in the deployment, not in the request or the application, so the same request may succeed later. */
-  readonly isPassing: boolean;
+  readonly isTransient: boolean;
 }
 
 const STATUS: Partial<Record<ErrorCode, number>> = {
@@ -47,7 +47,7 @@ const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknown
 export function failureOf(thrown: unknown): Failure {
   if (isRefusal(thrown)) {
     const json = valueToJson({ refusal: thrown.code, data: thrown.data });
-    return { status: 409, headers: {}, json, isPassing: false };
+    return { status: 409, headers: {}, json, isTransient: false };
   }
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", undefined, { outcome: "unknown" });
   const { code, message, outcome } = error;
@@ -56,7 +56,7 @@ export function failureOf(thrown: unknown): Failure {
     status,
     headers: status === 429 || status === 503 ? { ...headers, "retry-after": `${RETRY_SECONDS}` } : headers,
     json: escapeJson(JSON.stringify({ error: code, message, outcome })),
-    isPassing: status === 429 || (status >= 500 && code !== "DL_ERR_COMMAND_FAILED"),
+    isTransient: status === 429 || (status >= 500 && code !== "DL_ERR_COMMAND_FAILED"),
   };
 }
 

@@ -274,7 +274,7 @@ async function keys({ call, hosts }: Opened): Promise<void> {
   assert.match(await add(["k4", "k5"], "[7]"), /^400 .*several Idempotency-Keys/);
 }
 
-test("a key has the call id that version 0.2 gives it, so a retry during an upgrade finds its answer", () => {
+test("an idempotency key has the call id that version 0.2 gives it, so a retry during an upgrade finds its answer", () => {
   const call = { caller: "alice", type: "account", key: "a", name: "add" };
   const [bare, quoted] = ["DaCKlD0_TuXUI3QJwky492M56BlhBevE3Sz10W_Bjj0", "GnqgEW_15vmt9nZZas4suuEwedJ0rXuTMnEIv-Nf6IQ"];
   assert.deepEqual(namesOf(call, ["k1"]), { client: bare, alias: quoted });

@@ -152,7 +152,7 @@ class Gateway {
       // The rest of a body is discarded, because many clients read no answer before they have sent it.
       request.resume();
       const failure = failureOf(error);
-      if (response.headersSent || (watch !== undefined && failure.isPassing)) sendFailure(response, failure.json);
+      if (response.headersSent || (watch !== undefined && failure.isTransient)) sendFailure(response, failure.json);
       else this.#send(exchange, failure);
     } finally {
       admission?.end();

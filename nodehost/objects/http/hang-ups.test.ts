@@ -91,6 +91,9 @@ test("a call is dropped and counted only if its caller gave up and its shard rej
   await begin(2).end(new BacklogError());
   assert.equal(await early.end(), "answered");
   await rejected.end(new BacklogError());
-  assert.deepEqual([await late.end(), await closed.end(), await waiting.end()], ["DL_ERR_ABORTED", "answered", "answered"]);
+  assert.deepEqual(
+    [await late.end(), await closed.end(), await waiting.end()],
+    ["DL_ERR_ABORTED", "answered", "answered"],
+  );
   assert.equal(meter.droppedHttpCalls, 1);
 });

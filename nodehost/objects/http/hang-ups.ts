@@ -119,7 +119,10 @@ export class HangUps {
     };
     connection.once("close", onClose);
     try {
-      const answer = await send({ timeoutMs: Math.min(this.#timeoutMs, shard.timeoutAt(startMs)), signal: call.signal });
+      const answer = await send({
+        timeoutMs: Math.min(this.#timeoutMs, shard.timeoutAt(startMs)),
+        signal: call.signal,
+      });
       const nowMs = this.#now();
       if (waitedMs >= SLOW_MS) shard.onAnswerAfterHangUp(waitedMs, nowMs);
       else if (!connection.destroyed && nowMs - startMs >= SLOW_MS) shard.onAnswerInTime();

@@ -53,7 +53,9 @@ export class OpenCalls {
     const isHotShard = this.#calls >= 2 * CALLS_MAX && (this.#byShard.get(shardId) ?? 0) >= HOT_SHARD_CALLS;
     if (isHotObject || isHotShard) {
       this.#meter.addRejected(shardId, 1, "host");
-      throw busy(`${this.#calls} requests are open, many of them for this ${isHotObject ? "object" : "object's shard"}`);
+      throw busy(
+        `${this.#calls} requests are open, many of them for this ${isHotObject ? "object" : "object's shard"}`,
+      );
     }
     this.#count(shardId, object, 1);
     return () => this.#count(shardId, object, -1);

@@ -5,8 +5,9 @@
  * once that is not enough. A long queue then only adds latency and memory, so new calls are rejected immediately unless
  * their expected wait is short.
  */
-import type { ShardId } from "../../types/ids.js";
+
 import { OverloadPeriod } from "../../overload-period.js";
+import type { ShardId } from "../../types/ids.js";
 import { GRACE_MS } from "./timing.js";
 
 /**

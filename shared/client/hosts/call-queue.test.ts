@@ -126,7 +126,7 @@ test("a burst waits as a whole up to the limit, which leaves other shards their 
   assert.deepEqual([names(), rejected], [["1.0", "2.0"], [`1.${WAITING_MAX + 1}`]]);
 });
 
-test("a shard that holds half of a large window leaves room in a smaller one", () => {
+test("a shard that holds half of a large window leaves slots for other shards when the window shrinks", () => {
   const { queue, add, names } = open(100);
   const stuck = add(1, 50);
   names();
@@ -176,13 +176,13 @@ test("behind a long queue a call is rejected only if it cannot be answered in ti
   assert.ok(offer(1_000, 1) > 900);
 });
 
-test("the retries of a burst that began slowly are not taken for an overload", () => {
+test("the retries of a burst that began slowly are not mistaken for an overload", () => {
   const { offer } = steadyHost();
   assert.equal(offer(300, 1) + offer(0, 400, { isStalled: true }) + offer(0, 50), 0);
   assert.equal(offer(10, 1, { timeoutMs: 550, isRetry: true }) + offer(0, 550), 0);
 });
 
-test("a stalled queue is not taken for an overload", () => {
+test("a stalled queue is not mistaken for an overload", () => {
   const { offer } = steadyHost();
   assert.equal(offer(1, 700, { isStalled: true }), 0);
 });

@@ -10,7 +10,7 @@ function after(...latenciesMs: number[]): Gathering {
   return gathering;
 }
 
-test("calls wait only while many are under way, and only until they are many themselves", () => {
+test("calls wait to be batched only while many are in flight, and only until their batch is large", () => {
   const gathering = after(3);
   assert.deepEqual([gathering.waitMs(1, 7), gathering.waitMs(1, 8)], [0, 6]);
   assert.deepEqual([gathering.waitMs(127, 500), gathering.waitMs(128, 500)], [6, 0]);

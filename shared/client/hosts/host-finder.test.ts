@@ -41,7 +41,7 @@ function finderOf(world: World, seeds = Object.keys(world)) {
   return { finder, round, warnings, told };
 }
 
-test("the client follows most seeds and warns once of the others; a host that names no deployment passes", async () => {
+test("the client follows most seeds and warns once of the others; a host that names no deployment is accepted", async () => {
   const { round, warnings, told } = finderOf({ a: 7, b: 7, c: 9, d: 0, e: "down" });
   assert.deepEqual([await round(), await round(), told], ["abd", "abd", ["7"]]);
   assert.equal(warnings.length, 1);
@@ -60,7 +60,7 @@ test("a silent seed is waited for only for a while", async () => {
   assert.deepEqual([(await finder.candidates().next()).value, finder.deploymentId], ["a", 7]);
 });
 
-test("it moves only when no host of its deployment answers, and most of all seeds name one new one", async () => {
+test("the client moves only when no host of its deployment answers, and most of all seeds name one new one", async () => {
   const world: World = { a: 7, b: 7, c: 7, x: 7 };
   const { round, warnings, told } = finderOf(world, ["a", "b", "c"]);
   await round();
@@ -90,7 +90,7 @@ test("seeds of two deployments are refused, but not a host that may still adopt 
   (await ShardRegistry.open([own.apiAddress, unused.apiAddress], {}, PATIENT)).close();
 });
 
-test("a stranger at the address of a replica takes no write of a running client", async (t) => {
+test("a host of another deployment at a replica's address gets no write from a running client", async (t) => {
   const world = await CutHosts.open(t);
   const shards = new ShardClient(await world.registry());
   t.after(() => shards.close());

@@ -10,7 +10,7 @@
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
-import { shuffled } from "./host-order.js";
+import { shuffled } from "./host-ranking.js";
 import { RESPONSE_MS } from "./timing.js";
 
 /** How many hosts are asked concurrently, besides the seeds. */
@@ -103,7 +103,7 @@ export class HostFinder {
       );
     }
     this.#take(chosen);
-    for (const [address, deploymentId] of named) this.#warnOfStranger(address, deploymentId);
+    for (const [address, deploymentId] of named) this.#warnOfOtherDeployment(address, deploymentId);
   }
 
   #survey(addresses: readonly string[]): Survey {
@@ -111,7 +111,7 @@ export class HostFinder {
     return new Survey(shuffled(addresses, this.#options.env.random), async (address) => {
       try {
         const deploymentId = await this.#options.ask(address);
-        this.#warnOfStranger(address, deploymentId);
+        this.#warnOfOtherDeployment(address, deploymentId);
         return deploymentId;
       } catch (error) {
         this.#options.onError(isOpError(error) ? error : new OpError("DL_ERR_MALFORMED", address, { cause: error }));
@@ -126,7 +126,7 @@ export class HostFinder {
     this.#options.onDeployment(deploymentId, isMove);
   }
 
-  #warnOfStranger(address: string, deploymentId: number): void {
+  #warnOfOtherDeployment(address: string, deploymentId: number): void {
     const own = this.#deploymentId;
     if (own === 0 || deploymentId === 0 || deploymentId === own || this.#warned.get(address) === deploymentId) return;
     this.#warned.set(address, deploymentId);

@@ -46,7 +46,7 @@ test("a master that refuses the caller is skipped; if no other replies, its refu
   await assert.rejects(ask(strict, "127.0.0.1:1"), { code: "DL_ERR_PERMISSION_DENIED", message: /known token/ });
 });
 
-test("a master that accepts connections and does not reply is skipped, also as the first one", async (t) => {
+test("a master that accepts connections and does not reply is skipped, even if it is the first", async (t) => {
   const sockets = new Set<Socket>();
   const silent = createServer((socket) => void sockets.add(socket.on("error", () => {})));
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));

@@ -5,7 +5,7 @@ import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { type MasterLink, orderOf } from "./master-link.js";
+import { auditAndDryRunOf, type MasterLink } from "./master-link.js";
 import { NAMES } from "./master-options.js";
 import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
@@ -86,7 +86,7 @@ export class BackupCalls {
 
   /** Begins a backup, which continues without the caller. With `to: ""` it goes to the masters' `backupDir`. */
   async begin(options: BackupOptions): Promise<BackupProgress> {
-    const ask = this.#link.order(options, NAMES.backup);
+    const ask = this.#link.change(options, NAMES.backup);
     const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
     return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
   }
@@ -151,8 +151,8 @@ export class BackupCalls {
   }
 
   async #resume(name: string, promoteAs: string, options: OrderOptions | undefined): Promise<readonly string[]> {
-    const ask = this.#link.order(options, NAMES.order);
-    return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...orderOf(options) })).plan;
+    const ask = this.#link.change(options, NAMES.order);
+    return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...auditAndDryRunOf(options) })).plan;
   }
 
   /** Makes a backup, and yields it piece by piece. @internal */
@@ -179,7 +179,7 @@ export class BackupCalls {
       ...ranges,
       placement: [...order.placement],
       finish: options.finish === true,
-      ...orderOf(options),
+      ...auditAndDryRunOf(options),
     };
     const { shards, finished } = await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request);
     const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
@@ -193,7 +193,10 @@ export class BackupCalls {
   ) {
     const { consistent, shardIds } = options;
     const lists = { uploads: [...uploads], consistent: [...consistent], shardIds: [...shardIds] };
-    const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, { ...lists, ...orderOf(options) });
+    const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, {
+      ...lists,
+      ...auditAndDryRunOf(options),
+    });
     return {
       shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
       notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),

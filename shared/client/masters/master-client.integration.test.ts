@@ -126,7 +126,7 @@ test("an application holds and scrubs a shard, pauses the scheduler, and takes a
   await eventually("the masters run", async () => (await masters.status()).mode === "running");
 });
 
-test("invalid addresses are refused at once, and unreachable masters are named", async () => {
+test("invalid addresses are rejected immediately, and unreachable masters are named", async () => {
   assert.throws(() => new MasterClient([]), fails("DL_ERR_INVALID_ADDRESS", /expected host:port/));
   assert.throws(() => new MasterClient("here"), fails("DL_ERR_INVALID_ADDRESS", /"here"/));
   const masters = new MasterClient("127.0.0.1:1");

@@ -32,8 +32,17 @@ import {
 } from "./index.js";
 import { BackupCalls } from "./master-backups.js";
 import { DetailedMasterCalls } from "./master-detailed.js";
-import { auditOf, idOfShard, idsOfShards, MasterLink, orderOf, POLL_MS, pollOf, unlessSilent } from "./master-link.js";
-import { checkCount, checkOrder, checkQuery, checkSelection, NAMES } from "./master-options.js";
+import {
+  auditAndDryRunOf,
+  auditOf,
+  idOfShard,
+  idsOfShards,
+  MasterLink,
+  POLL_MS,
+  pollOf,
+  unlessSilent,
+} from "./master-link.js";
+import { checkChangeOptions, checkCount, checkQuery, checkSelection, NAMES } from "./master-options.js";
 import type {
   AuditOptions,
   Backup,
@@ -151,7 +160,7 @@ export class MasterClient {
 
   /** Creates `count` equal shards. If there are several, their names get the suffixes -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
-    checkOrder(this.#link.check, options, NAMES.createShard);
+    checkChangeOptions(this.#link.check, options, NAMES.createShard);
     return (await this.detailed.createShards(count, options)).shardIds;
   }
 
@@ -160,9 +169,9 @@ export class MasterClient {
     shardId: ShardId,
     options?: OrderOptions & { readonly name?: string },
   ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
-    const ask = this.#link.order(options, NAMES.adoptShard);
+    const ask = this.#link.change(options, NAMES.adoptShard);
     checkCount("shardId", shardId, 0);
-    const request = { shardId, name: options?.name ?? "", ...orderOf(options) };
+    const request = { shardId, name: options?.name ?? "", ...auditAndDryRunOf(options) };
     return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
   }
 
@@ -176,9 +185,9 @@ export class MasterClient {
    * to all defaults.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
-    checkOrder(this.#link.check, defaults, NAMES.members);
-    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...orderOf(options) };
-    const reply = await this.#link.order(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
+    checkChangeOptions(this.#link.check, defaults, NAMES.members);
+    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...auditAndDryRunOf(options) };
+    const reply = await this.#link.change(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
     return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
@@ -244,7 +253,7 @@ export class MasterClient {
    * then carry out step by step.
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
-    const ask = this.#link.order(options, NAMES.changeShard);
+    const ask = this.#link.change(options, NAMES.changeShard);
     const request = { ...changeOf(options), shardId: await idOfShard(ask, shard), revision: options.revision ?? 0 };
     return (await ask(MASTER_SERVICE.updateShard, request)).plan;
   }
@@ -257,7 +266,7 @@ export class MasterClient {
     checkSelection(this.#link.check, selection);
     if ("revision" in options && options.revision !== undefined)
       throw invalid("revision belongs to a single shard: leave it out, or use changeShard");
-    const changed = await changeShards(this.#link.order(options, NAMES.changeShard), selection, changeOf(options));
+    const changed = await changeShards(this.#link.change(options, NAMES.changeShard), selection, changeOf(options));
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
 
@@ -281,7 +290,7 @@ export class MasterClient {
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
   async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
     if (!(options.forMs > 0)) throw invalid(`forMs is ${options.forMs}, expected a number above 0`);
-    return await this.#hold(this.#link.order(options, NAMES.holdShard), shard, {
+    return await this.#hold(this.#link.change(options, NAMES.holdShard), shard, {
       durationMs: options.forMs,
       ...auditOf(options),
     });
@@ -289,7 +298,7 @@ export class MasterClient {
 
   /** Ends the hold of a shard. */
   async releaseShard(shard: ShardRef, options?: AuditOptions): Promise<ShardHold> {
-    return await this.#hold(this.#link.order(options, NAMES.audit), shard, { durationMs: 0, ...auditOf(options) });
+    return await this.#hold(this.#link.change(options, NAMES.audit), shard, { durationMs: 0, ...auditOf(options) });
   }
 
   /**
@@ -298,7 +307,7 @@ export class MasterClient {
    * progress. The masters continue in both cases.
    */
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
-    checkOrder(this.#link.check, options, NAMES.scrub);
+    checkChangeOptions(this.#link.check, options, NAMES.scrub);
     const ask = this.#link.ask(pollOf(options));
     const shardIds = await idsOfShards(ask, options?.shards, "compare all");
     const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditOf(options) });
@@ -321,7 +330,7 @@ export class MasterClient {
 
   /** Lets the replicas of a shard that `scrub` has quarantined run again. Resolves to their ids. */
   async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
-    const ask = this.#link.order(options, NAMES.audit);
+    const ask = this.#link.change(options, NAMES.audit);
     const request = { shardId: await idOfShard(ask, shard), ...auditOf(options) };
     return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
   }
@@ -331,7 +340,7 @@ export class MasterClient {
    * with `dryRun` first, read the plan, and then pass its `planHash`. `waitForOperation` waits for each shard.
    */
   async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
-    const ask = this.#link.order(options, NAMES.recover);
+    const ask = this.#link.change(options, NAMES.recover);
     const ids = await idsOfShards(
       ask,
       options.shards?.map(({ shard }) => shard),
@@ -343,7 +352,7 @@ export class MasterClient {
       shards,
       giveUp: options.giveUp?.length ? await hostIdsOf(ask, options.giveUp) : [],
       planHash: options.planHash ?? "",
-      ...orderOf(options),
+      ...auditAndDryRunOf(options),
     });
     return {
       ...pick(reply, "planHash", "plan", "lostHosts"),
@@ -381,7 +390,7 @@ export class MasterClient {
    * nothing; one with other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
-    checkOrder(this.#link.check, options, NAMES.createKeyspace);
+    checkChangeOptions(this.#link.check, options, NAMES.createKeyspace);
     return (await this.detailed.createKeyspace(name, options)).keyspace;
   }
 
@@ -416,7 +425,7 @@ export class MasterClient {
    * what will happen. Rejects with DL_ERR_VERSION below feature level 3, and with `shards` below level 4.
    */
   async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
-    const ask = this.#link.order(options, NAMES.changeKeyspace);
+    const ask = this.#link.change(options, NAMES.changeKeyspace);
     const { name: _ofShard, ...change }: ChangeShardOptions = options;
     const { shards, allowPause } = options;
     if (shards !== "auto") checkCount("shards", shards, 1);
@@ -432,9 +441,9 @@ export class MasterClient {
    * DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
-    const ask = this.#link.order(options, NAMES.splitShard);
+    const ask = this.#link.change(options, NAMES.splitShard);
     const shardId = await idOfShard(ask, shard);
-    const request = { shardId, allowPause: options?.allowPause === true, ...orderOf(options) };
+    const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunOf(options) };
     return {
       shardId,
       ...pick(await ask(MASTER_SERVICE.splitShard, request), "operationId", "expectedPauseMs", "plan"),
@@ -523,7 +532,7 @@ export class MasterClient {
 
   /** In a large outage, declares silent hosts lost, so that their shards are repaired. `undo` withdraws that. */
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
-    const ask = this.#link.order(options, NAMES.acknowledge);
+    const ask = this.#link.change(options, NAMES.acknowledge);
     const request = { hostIds: await hostIdsOf(ask, hosts), undo: options?.undo === true, ...auditOf(options) };
     await ask(MASTER_SERVICE.acknowledgeLoss, request);
   }
@@ -540,19 +549,23 @@ export class MasterClient {
 
   /** Lets the masters plan again after `drumline master recover`. Call it with `dryRun` first, and read the plan. */
   async confirmRecovery(options: ConfirmRecoveryOptions): Promise<MastersRecovery> {
-    const request = { deploymentId: options.deploymentId ?? 0, lineage: options.lineage ?? 0, ...orderOf(options) };
-    const reply = await this.#link.order(options, NAMES.confirm)(MASTER_SERVICE.confirmRecovery, request);
+    const request = {
+      deploymentId: options.deploymentId ?? 0,
+      lineage: options.lineage ?? 0,
+      ...auditAndDryRunOf(options),
+    };
+    const reply = await this.#link.change(options, NAMES.confirm)(MASTER_SERVICE.confirmRecovery, request);
     return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
   }
 
   /** Stops the masters from starting or continuing operations. They still restart replicas in place. */
   async pauseScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.order(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: true, ...auditOf(options) });
+    await this.#link.change(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: true, ...auditOf(options) });
   }
 
   /** Ends the pause of the scheduler. */
   async resumeScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.order(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: false, ...auditOf(options) });
+    await this.#link.change(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: false, ...auditOf(options) });
   }
 
   /** Returns the limits on the concurrent work of the masters. */
@@ -565,9 +578,9 @@ export class MasterClient {
    * change applies immediately. Limits that are omitted stay as they are. Resolves to all limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
-    const ask = this.#link.order(options, NAMES.setting);
-    checkOrder(this.#link.check, limits, NAMES.limits);
-    let request = { limits, reset: options?.reset === true, ...orderOf(options) };
+    const ask = this.#link.change(options, NAMES.setting);
+    checkChangeOptions(this.#link.check, limits, NAMES.limits);
+    let request = { limits, reset: options?.reset === true, ...auditAndDryRunOf(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
       // In the protocol, 0 means "unchanged". So only a reset that names all other limits can remove the rate alone.
       const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
@@ -606,7 +619,7 @@ export class MasterClient {
     operationId: number,
     options?: AuditOptions & { readonly holdMs?: number },
   ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
-    const ask = this.#link.order(options, NAMES.cancel);
+    const ask = this.#link.change(options, NAMES.cancel);
     checkCount("operationId", operationId, 0);
     const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditOf(options) };
     return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
@@ -630,8 +643,8 @@ export class MasterClient {
   }
 
   async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
-    const request = { action, raftAddress, ...orderOf(options) };
-    const reply = await this.#link.order(options, NAMES.order)(MASTER_SERVICE.changeMasters, request);
+    const request = { action, raftAddress, ...auditAndDryRunOf(options) };
+    const reply = await this.#link.change(options, NAMES.order)(MASTER_SERVICE.changeMasters, request);
     return pick(reply, "replicaId", "changed", "plan");
   }
 
@@ -640,9 +653,9 @@ export class MasterClient {
     change: { readonly wanted: string; readonly durationMs?: number },
     options: HostOrderOptions | undefined,
   ): Promise<readonly string[]> {
-    const ask = this.#link.order(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
+    const ask = this.#link.change(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
     const hostIds = await hostIdsOf(ask, hosts);
-    const request = { hostIds, ...change, force: options?.force === true, ...orderOf(options) };
+    const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunOf(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
   }
 }
@@ -663,7 +676,7 @@ function changeOf(options: ChangeShardOptions) {
   const placement = place === undefined ? undefined : [...place];
   const given = Object.entries({ name, voters, nonVotings, witnesses, placement }).filter(([, v]) => v !== undefined);
   const fields = given.map(([field]) => field);
-  return { ...Object.fromEntries(given), fields, force: options.force === true, ...orderOf(options) };
+  return { ...Object.fromEntries(given), fields, force: options.force === true, ...auditAndDryRunOf(options) };
 }
 
 /** Key by which `watchShards` detects changes. It omits the applied index, which changes all the time. */

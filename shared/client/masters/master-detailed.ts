@@ -16,7 +16,7 @@ import {
   membersToWire,
   shardFromWire,
 } from "./index.js";
-import { idOfShard, idsOfShards, type MasterLink, orderOf, pollOf } from "./master-link.js";
+import { auditAndDryRunOf, idOfShard, idsOfShards, type MasterLink, pollOf } from "./master-link.js";
 import { checkCount, NAMES } from "./master-options.js";
 import type {
   BackupStatus,
@@ -105,16 +105,16 @@ export class DetailedMasterCalls {
     const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1)
       throw invalid(`count is ${count}, expected an integer of at least 1`);
-    const ask = this.#link.order(options, { ...NAMES.createShard, dryRun: true });
+    const ask = this.#link.change(options, { ...NAMES.createShard, dryRun: true });
     const request = { key, app, name, count, ...membersToWire(options), dryRun: options.dryRun === true };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
   }
 
   /** `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
-    const ask = this.#link.order(options, NAMES.order);
+    const ask = this.#link.change(options, NAMES.order);
     const shardId = await idOfShard(ask, shard);
-    const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...orderOf(options) });
+    const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...auditAndDryRunOf(options) });
     return { shardId, deleted, plan };
   }
 
@@ -123,10 +123,10 @@ export class DetailedMasterCalls {
     shard: ShardRef,
     options: MoveReplicaOptions,
   ): Promise<ReplicaMove & Readonly<{ shardId: ShardId; replicaId: number }>> {
-    const ask = this.#link.order(options, NAMES.moveReplica);
+    const ask = this.#link.change(options, NAMES.moveReplica);
     const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
     const shardId = await idOfShard(ask, shard);
-    const request = { shardId, fromHostId, toHostId, force: options.force === true, ...orderOf(options) };
+    const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunOf(options) };
     return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
   }
 
@@ -136,11 +136,15 @@ export class DetailedMasterCalls {
     host: string,
     options?: OrderOptions & WaitOptions<Readonly<{ shardId: ShardId; replicaId: number }>>,
   ): Promise<Planned<{ shardId: ShardId; replicaId: number; hostId: string; leads: boolean }>> {
-    this.#link.order(options, { ...NAMES.order, ...NAMES.wait });
+    this.#link.change(options, { ...NAMES.order, ...NAMES.wait });
     const ask = this.#link.ask(pollOf(options));
     const [hostId = ""] = await hostIdsOf(ask, [host]);
     const shardId = await idOfShard(ask, shard);
-    const { replicaId, leads, plan } = await ask(MASTER_SERVICE.moveLeader, { shardId, hostId, ...orderOf(options) });
+    const { replicaId, leads, plan } = await ask(MASTER_SERVICE.moveLeader, {
+      shardId,
+      hostId,
+      ...auditAndDryRunOf(options),
+    });
     const result = { shardId, replicaId, hostId, leads, plan };
     if (leads || options?.dryRun === true) return result;
     return await this.#link.until(options, async () => {
@@ -155,9 +159,13 @@ export class DetailedMasterCalls {
   async restoreShards(
     options: RestoreShardsOptions,
   ): Promise<RescuePlan<Readonly<{ index: number; exportedAtMs: number }>>> {
-    const ask = this.#link.order(options, NAMES.restore);
+    const ask = this.#link.change(options, NAMES.restore);
     const shardIds = await idsOfShards(ask, options.shards, "restore all that are lost");
-    const reply = await ask(MASTER_SERVICE.restoreShards, { directory: options.from, shardIds, ...orderOf(options) });
+    const reply = await ask(MASTER_SERVICE.restoreShards, {
+      directory: options.from,
+      shardIds,
+      ...auditAndDryRunOf(options),
+    });
     return {
       shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
       notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
@@ -170,7 +178,7 @@ export class DetailedMasterCalls {
     name: string,
     options: CreateKeyspaceOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
-    const ask = this.#link.order(options, { ...NAMES.createKeyspace, dryRun: true });
+    const ask = this.#link.change(options, { ...NAMES.createKeyspace, dryRun: true });
     const { shards = 0, existingShards = [] } = options;
     if (shards !== "auto") checkCount("shards", options.shards, 1);
     const app = appWith(options.app, options.storage);
@@ -187,8 +195,8 @@ export class DetailedMasterCalls {
     name: string,
     options?: OrderOptions & { readonly deleteShards?: boolean },
   ): Promise<Planned<{ deleted: boolean }>> {
-    const ask = this.#link.order(options, NAMES.deleteKeyspace);
-    const request = { name, deleteShards: options?.deleteShards === true, ...orderOf(options) };
+    const ask = this.#link.change(options, NAMES.deleteKeyspace);
+    const request = { name, deleteShards: options?.deleteShards === true, ...auditAndDryRunOf(options) };
     return pick(await ask(MASTER_SERVICE.deleteKeyspace, request), "deleted", "plan");
   }
 }

@@ -6,7 +6,7 @@ import { invalid } from "../../input/arguments.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { type Ask, callerName, type MasterCalls, shardIdOf } from "./index.js";
-import { checkOrder, checkQuery, NAMES } from "./master-options.js";
+import { checkChangeOptions, checkQuery, NAMES } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -26,8 +26,8 @@ export class MasterLink {
   }
 
   /** Throws DL_ERR_INVALID_ARGUMENT if the request would not do what its options say. */
-  order(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
-    checkOrder(this.check, options, names);
+  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
+    checkChangeOptions(this.check, options, names);
     return this.ask(options, names);
   }
 
@@ -38,19 +38,19 @@ export class MasterLink {
   }
 
   /**
-   * Polls until `look` is done. The masters may have no leader in the meantime. The default timeout starts again whenever
+   * Polls until `poll` is done. The masters may have no leader in the meantime. The default timeout starts again whenever
    * `progress` grows. A timeout that the caller has set limits the whole wait.
    */
   async until<T>(
     options: WaitOptions<never> | undefined,
-    look: () => Promise<{ readonly done: T } | { readonly waits: string; readonly progress?: number }>,
+    poll: () => Promise<{ readonly done: T } | { readonly waits: string; readonly progress?: number }>,
   ): Promise<T> {
     const { timeoutMs = DEFAULT_WAIT_MS, signal, failFast } = options ?? {};
     let endMs = performance.now() + timeoutMs;
     let progress = 0;
     let waits = "no master answered";
     for (;;) {
-      const found = await (failFast === true ? look() : unlessSilent(look));
+      const found = await (failFast === true ? poll() : unlessSilent(poll));
       if (found !== undefined) {
         if ("done" in found) return found.done;
         waits = found.waits;
@@ -74,9 +74,9 @@ export function pollOf(options: WaitOptions<never> | undefined): ClientCallOptio
 const SILENT: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
 
 /** Returns undefined while no master answers. */
-export async function unlessSilent<T>(look: () => Promise<T>): Promise<T | undefined> {
+export async function unlessSilent<T>(poll: () => Promise<T>): Promise<T | undefined> {
   try {
-    return await look();
+    return await poll();
   } catch (error) {
     if (error instanceof OpError && SILENT.includes(error.code)) return undefined;
     throw error;
@@ -99,6 +99,6 @@ export function auditOf(options: AuditOptions | undefined) {
   return { reason: options?.reason ?? "", by: options?.by ?? callerName() };
 }
 
-export function orderOf(options: OrderOptions | undefined) {
+export function auditAndDryRunOf(options: OrderOptions | undefined) {
   return { ...auditOf(options), dryRun: options?.dryRun === true };
 }

@@ -94,7 +94,7 @@ export function checkQuery(check: OptionCheck, options: object | undefined, name
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkOrder(check: OptionCheck, options: object | undefined, names: AnyNames): void {
+export function checkChangeOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
     // Whoever asks for a dry run must never get the change.

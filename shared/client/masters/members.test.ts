@@ -49,7 +49,7 @@ test("a shard is started, grows, moves and shrinks without a line of code on its
   assert.equal(cluster.host(2).stats(SHARD).replicaId, 3);
 });
 
-test("what NodeHost refuses, HostClient refuses with the same words", async (t) => {
+test("HostClient rejects what NodeHost rejects, with the same messages", async (t) => {
   const cluster = await Hosts.open(t, 1, OFFERS);
   await cluster.startKv(1);
   const host = cluster.host(0);

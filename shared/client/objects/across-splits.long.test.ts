@@ -44,7 +44,7 @@ function rowRecords(key: string, from: number): ObjectRecord[] {
   return [{ type: "box", key, collection: "notes", rows } as ObjectRecord];
 }
 
-test("listings, find, exports and imports go on across splits", async (t) => {
+test("listings, find, exports and imports continue across splits", async (t) => {
   const { b, client } = await opened(t);
   await client.import([...BOXES, { type: "tag", key: "last", state: {} }]);
   const [hits, records] = [await all(client.find(Box, "bySize")), await all(client.export())];
@@ -79,7 +79,7 @@ test("listings, find, exports and imports go on across splits", async (t) => {
   assert.deepEqual(await client.remove({ type: "tag", all: true }), { tasks: 0, objects: 21 });
 });
 
-test("pages and clients of HTTP call, watch, follow and find across splits", async (t) => {
+test("browser clients and HTTP clients call, watch, follow and find across splits", async (t) => {
   const { b, client } = await opened(t);
   const web = await webServer(t);
   client.attach(web.server, { path: "/objects", types: [Box], authenticate: userOf, heartbeatMs: HANG_MS });

@@ -36,7 +36,7 @@ function rig(aheadMs: number) {
   return { state, shard, client };
 }
 
-test("a client learns the time of each shard from one refusal, ahead or behind", async () => {
+test("a client learns each shard's time from one rejection, whether the shard is ahead or behind", async () => {
   for (const aheadMs of [DAY, 100_000, -DAY]) {
     const { state, shard, client } = rig(aheadMs);
     const ids = client();
@@ -83,7 +83,7 @@ test("a command that may have run gets no second id, but the next one works", as
   assert.deepEqual([await ids.send(1, 10_000, shard), state.attempts], [2, 3]);
 });
 
-test("a client gives up on a shard that refuses every time", async () => {
+test("a client gives up on a shard that rejects every deadline", async () => {
   const { state, shard, client } = rig(0);
   const running = (id: CallId): Promise<number> => {
     state.aheadMs += DAY;
@@ -114,7 +114,7 @@ test("a named command whose time runs out while it asks for the shard's time fai
   assert.equal(state.runs, 0);
 });
 
-test("a refusal for the deadline tells the time, and other errors do not", () => {
+test("a rejection for the deadline reports the shard's time, and other errors do not", () => {
   const id = { client: "c", number: 3, latestMs: NOON, confirmed: 0 };
   const timeOf = (sent: Parameters<typeof errorFromWire>[0]) => shardTimeOfRefusal(errorFromWire(sent), id);
   assert.equal(timeOf({ code: "DL_ERR_CALL_EXPIRED", reason: "deadline", lateMs: 25 }), NOON + 25);

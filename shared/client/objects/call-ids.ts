@@ -34,7 +34,7 @@ const PASSED_MS = 1;
 export type SendCommand<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
 /** The time that a shard has reported, and when the report arrived, on the monotonic clock. */
-interface Told {
+interface ReportedTime {
   readonly timeMs: number;
   readonly heardMs: number;
 }
@@ -107,7 +107,7 @@ export class CallIds {
   readonly #client: string;
   readonly #time: () => number;
   readonly now: () => number;
-  readonly #told = new Map<ShardId, Told>();
+  readonly #reported = new Map<ShardId, ReportedTime>();
   /** The ends of the list of open ids, which is in ascending order. */
   #oldest: OpenId | undefined;
   #newest: OpenId | undefined;
@@ -141,7 +141,7 @@ export class CallIds {
     // Add the timeout, so that a repeat that starts just before the name expires still finds the stored answer.
     const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
-      const isFresh = this.now() - (this.#told.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
+      const isFresh = this.now() - (this.#reported.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
       const latestMs = isFresh ? Math.round(this.#timeOf(shardId) + keepMs) : PASSED_MS;
       const id = { client, number: 1, latestMs, confirmed: 0 };
       try {
@@ -184,13 +184,13 @@ export class CallIds {
   }
 
   #timeOf(shardId: ShardId): number {
-    const told = this.#told.get(shardId);
-    return told === undefined ? this.#time() : told.timeMs + this.now() - told.heardMs;
+    const reported = this.#reported.get(shardId);
+    return reported === undefined ? this.#time() : reported.timeMs + this.now() - reported.heardMs;
   }
 
   /** For a caller that has a replica of the shard, and so need not ask for its time. */
   noteTime(shardId: ShardId, timeMs: number): void {
-    this.#told.set(shardId, { timeMs, heardMs: this.now() });
+    this.#reported.set(shardId, { timeMs, heardMs: this.now() });
   }
 
   /**

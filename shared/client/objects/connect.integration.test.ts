@@ -136,7 +136,7 @@ test("calls of objects reach their shard through any host, and each command is a
   await assert.rejects(alice.deposit(1), codeIs("DL_ERR_CLOSED"));
 });
 
-test("an address without a port is refused at once", async () => {
+test("an address without a port is rejected immediately", async () => {
   await assert.rejects(connect("127.0.0.1:7501, here"), codeIs("DL_ERR_INVALID_ADDRESS", /"here"/));
   await assert.rejects(connect(""), codeIs("DL_ERR_INVALID_ARGUMENT", /no address/));
 });

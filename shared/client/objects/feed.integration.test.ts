@@ -158,7 +158,7 @@ test("wrong options are refused, and so is every damaged cursor", async () => {
   }
 });
 
-test("the form of a cursor stays", () => {
+test("the format of a cursor does not change", () => {
   const position = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 0, 1, 1, 97, 1, 98, 1, 1, 99, 0);
   assert.equal(encodeCursor(new Map([[0, position]]), ["a"]), "AQEBYQEAEQECAwQFBgcAAQFhAWIBAWMAm4TSYQ");
   const listing = { type: "a", key: "b", part: "c", afterKey: undefined };

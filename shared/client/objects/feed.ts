@@ -33,7 +33,7 @@ import { ShardFeed } from "./shard-feed.js";
 import type { Successors } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 
-const SHARDS_AT_ONCE = 16;
+const CONCURRENT_SHARDS = 16;
 /** Once a batch has this size, no further shards are asked. */
 const BATCH_BYTES = 1024 * 1024;
 /** The heap that the backlogs of all shards may take together. A longer backlog is delivered in several rounds. */
@@ -172,7 +172,7 @@ export class Feed {
       if (!isFirst) this.#inheritPositions();
       const open = this.#shards.filter(isOpen).sort((a, b) => batchOf(a) - batchOf(b));
       if (open.length === 0) break;
-      await Promise.all(open.slice(0, SHARDS_AT_ONCE).map(read));
+      await Promise.all(open.slice(0, CONCURRENT_SHARDS).map(read));
     }
     const pages = this.#shards.map(({ shardId }) => this.#lastPages.get(shardId));
     const isAtEnd = pages.every((page) => page?.isAtEnd === true);
@@ -215,8 +215,8 @@ export class Feed {
       return { ...(decodeValue(value) as ChangesPage<EncodedChange>), bytes: value.length };
     });
     // A new shard may be the child of a split, which starts from the parent's position without the parent's backlog.
-    const present = new Set(this.#shards.map((shard) => shard.shardId));
-    for (const known of this.#shardFeeds.keys()) if (!present.has(known)) this.#shardFeeds.delete(known);
+    const current = new Set(this.#shards.map((shard) => shard.shardId));
+    for (const known of this.#shardFeeds.keys()) if (!current.has(known)) this.#shardFeeds.delete(known);
     this.#shardFeeds.set(shardId, feed);
     return feed;
   }

@@ -18,7 +18,7 @@ const TASK = { type: "order", key: "a", name: "pay", failures: 2, error: "order.
 
 type Answering = (call: ObjectCall) => unknown;
 
-test("hosts that work, are broken or are being deployed each tell what they can", async (t) => {
+test("an error report has what each host can tell, whether it is healthy, broken or being deployed", async (t) => {
   const hosts = await Hosts.open(t, 2, { apiAddress: "127.0.0.1:0" });
   const task = { kind: "message", shardId: 1, ...TASK };
   const working: Answering = ({ name, shardId }) => {

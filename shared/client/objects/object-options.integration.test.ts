@@ -25,7 +25,7 @@ const Counter = defineObject("counter", {
 });
 const DEPLOYMENT = { objects: [Counter], shards: 1, timeoutMs: HANG_MS, ports: 0, objectsPort: 0 };
 
-test("a key is the same in Node and over HTTP, and a signal ends calls and watches", async (t) => {
+test("an idempotency key is the same in Node and over HTTP, and a signal ends calls and watches", async (t) => {
   const drumline = await open({ ...DEPLOYMENT, data: await tempDir() });
   t.after(() => drumline.close());
   const post = async (key: string): Promise<unknown> => {
@@ -55,7 +55,7 @@ test("a key is the same in Node and over HTTP, and a signal ends calls and watch
   await assert.rejects(other.object(Counter, "a", { timeoutMs: 50 }).add(1), { code: /UNREACHABLE|TIMEOUT/ });
 });
 
-test("a key belongs to the name in the caller's token or certificate", async (t) => {
+test("an idempotency key belongs to the name in the caller's token or certificate", async (t) => {
   const ca = new TestCa();
   t.after(() => ca.remove());
   const { caFile, certFile, keyFile } = ca.issue("host");
@@ -83,7 +83,7 @@ test("a key belongs to the name in the caller's token or certificate", async (t)
   assert.equal(await add({ tls: ca.issue("ann", { usage: "clientAuth" }) }), 1);
 });
 
-test("TestObjects keeps a key for five minutes of its time", async () => {
+test("TestObjects keeps an idempotency key for five minutes of its virtual time", async () => {
   const objects = new TestObjects([Counter]);
   const as = (caller: string) => objects.object(Counter, "a", { caller, idempotencyKey: "k" });
   assert.deepEqual([await as("ann").add(1), await as("ann").add(1), await as("bob").add(1)], [1, 1, 2]);

@@ -167,7 +167,7 @@ test("hosts of version 0.4 answer exists, and are too old for its caller", async
   await assert.rejects(drumline.exists(Cart, "ann", { caller: "ann" }), { code: "DL_ERR_VERSION" });
 });
 
-test("a page that never confirms its answers is refused, and other users are not", async (t) => {
+test("a browser client that never confirms its answers is rejected, and other users are not", async (t) => {
   const before = LIMITS.objectAnswersBytesMax;
   Object.assign(LIMITS, { objectAnswersBytesMax: 8 * 1024 * 1024 });
   t.after(() => Object.assign(LIMITS, { objectAnswersBytesMax: before }));

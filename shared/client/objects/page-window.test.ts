@@ -39,14 +39,14 @@ async function readAll(last: number, spanAt: (after: number, isGuess: boolean) =
   }
 }
 
-test("a reader fills a long line with a bounded number of pages", async (t) => {
+test("a reader fills a high-latency link with a bounded number of pages", async (t) => {
   const { seen, carry } = lineOf(t, 120, 1);
   await readAll(20_000, () => carry().then(() => 100));
   assert.equal(seen.mostOpen, 31);
   assert.ok(seen.nowMs < 15 * 120, `200 pages in ${seen.nowMs} ms`);
 });
 
-test("on a thin line, a page waits for less than half the limit of an attempt", async (t) => {
+test("on a slow link, a page waits for less than half the limit of an attempt", async (t) => {
   const { seen, carry } = lineOf(t, 120, 100);
   await readAll(20_000, () => carry().then(() => 100));
   assert.ok(seen.longestMs < 1_000, `${seen.longestMs} ms`);
@@ -139,7 +139,7 @@ for (const [name, transfer, pages] of [["export", exportOver, 180] as const, ["i
     assert.ok(line.seen.nowMs < (pages / 3) * 120, `${line.seen.nowMs} ms`);
   });
 
-  test(`at 3 Mbit/s, no request of an ${name} passes the limit of an attempt when its objects become large`, async (t) => {
+  test(`at 3 Mbit/s, no request of an ${name} exceeds the time limit of an attempt when its objects become large`, async (t) => {
     const line = lineOf(t, 120, 700);
     await transfer(line);
     assert.ok(line.seen.longestMs < 2_000, `${line.seen.longestMs} ms`);
@@ -152,7 +152,7 @@ test("at 3 Mbit/s, an export reads shards whose objects are larger than a page o
   assert.equal(line.seen.mostOpen, 1);
 });
 
-test("after a page of an import has failed, no further one is sent, and the error counts those under way", async () => {
+test("after a page of an import has failed, no further one is sent, and the error counts those in flight", async () => {
   const events: string[] = [];
   const write = async (shardId: number, page: readonly EncodedRecord[]): Promise<number> => {
     events.push(`${shardId} begins`);

@@ -14,7 +14,7 @@ export class PageWindow {
   readonly #max: number;
   readonly #tolerance: number;
   #size = 1;
-  #underWay = 0;
+  #inFlight = 0;
   #moved = 0;
   #shortestMs = Number.POSITIVE_INFINITY;
 
@@ -30,7 +30,7 @@ export class PageWindow {
 
   /** The part of the window that the open requests of `carry` do not use, in pages. */
   get free(): number {
-    return this.#size - this.#underWay;
+    return this.#size - this.#inFlight;
   }
 
   /**
@@ -38,9 +38,9 @@ export class PageWindow {
    */
   async carry<T>(pages: number, request: Promise<T>, movedBy: (answer: T) => number = () => pages): Promise<T> {
     const end = this.begin();
-    this.#underWay += pages;
+    this.#inFlight += pages;
     const answer = await request.finally(() => {
-      this.#underWay -= pages;
+      this.#inFlight -= pages;
     });
     end(movedBy(answer));
     return answer;
@@ -58,8 +58,8 @@ export class PageWindow {
       this.#shortestMs = Math.min(this.#shortestMs, tookMs);
       // The new window is from half to four times what the link has carried during this request. So a window that was
       // not used shrinks, because nothing shows that the link can carry it.
-      const room = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
-      const gain = Math.max(0.5, Math.min(4, 1 + 6 * room));
+      const headroom = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
+      const gain = Math.max(0.5, Math.min(4, 1 + 6 * headroom));
       this.#size = Math.max(1, Math.min(this.#max, gain * (this.#moved - movedBefore)));
     };
   }

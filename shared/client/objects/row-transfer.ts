@@ -26,7 +26,7 @@ import { timerFields, timerRecords } from "./timer-transfer.js";
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 const ROW_BYTES = 200;
 /** Collections that are staged at the same time, so that their entries share writes to the disk. */
-const STAGED_AT_ONCE = 32;
+const CONCURRENT_STAGES = 32;
 /** Pages in one staged part. With a last row of 1 MiB, they still fit into a log entry. */
 const PART_PAGES_MAX = 10;
 
@@ -172,7 +172,7 @@ export class RowImport {
     if (gathered.bytes >= this.#window.size * PAGE.bytes) await this.#stage(gathered);
     while (this.#heldBytes > HELD_BYTES_MAX) {
       const oldest: Gathered[] = [];
-      for (const held of this.#held) if (oldest.push(held) === STAGED_AT_ONCE) break;
+      for (const held of this.#held) if (oldest.push(held) === CONCURRENT_STAGES) break;
       await Promise.all(oldest.map((held) => this.#stage(held)));
     }
   }

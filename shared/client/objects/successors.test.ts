@@ -151,7 +151,7 @@ test("find keeps its order, without gap or repeat, wherever its shards are split
   }
 });
 
-test("a page of an import is written and counted once, even if a split swallows its answer", async (t) => {
+test("a page of an import is written and counted once, even if its answer is lost in a split", async (t) => {
   const records = KEYS.slice(0, 40).map((key) => ({ type: "a", key, state: new Uint8Array(0) }));
   let swallowed = 0;
   for (let seed = 1; seed <= 4 * SEEDS; seed++) {

@@ -92,7 +92,7 @@ test("an export that has lost, gained or moved a line is refused, and the object
   }
 });
 
-test("replacing rows by none warns, also in a dry run", async () => {
+test("replacing an object with a record without rows warns, even in a dry run", async () => {
   const { shards, load, warnings } = open();
   await load([rowsOf("a", [1, 1], [2, 2]), room("a"), room("b")]);
   await load([room("a")], {});
@@ -155,7 +155,7 @@ test("null is a missing field, an ignored field warns once, and the number of wa
   assert.deepEqual([warnings.length, warnings.at(-1)], [21, "the import has 2 further warnings"]);
 });
 
-test("any value in any field is imported, or refused with the place of its record", async () => {
+test("any value in any field is imported, or rejected with the location of its record", async () => {
   const { load } = open();
   await assert.rejects(load([room("a"), room("b", { state: { title: {} } })]), /record 2: room "b" cannot be indexed/);
   const values = [{ toString: 1 }, Object.create(null), [{ toString: 1 }], 1n, Symbol(), -1, NaN, "", true, null];

@@ -14,7 +14,7 @@ import type { ShardId } from "../../types/ids.js";
 import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
 import { holdUntilMs, NEVER } from "../hosts/fate.js";
 import type { HostClient } from "../hosts/host-client.js";
-import type { ReadFrom } from "../hosts/host-order.js";
+import type { ReadFrom } from "../hosts/host-ranking.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
 import { isOfShard } from "../hosts/retry.js";
 import { GRACE_MS, RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";

@@ -4,8 +4,9 @@
  * A host rejects a call on an estimate, which can be wrong, so the client retries until the call's timeout. Once that
  * has not helped, the overload is real, and retries would only delay the same error. The host's rejections are then final.
  */
-import type { ShardId } from "../../types/ids.js";
+
 import { OverloadPeriod } from "../../overload-period.js";
+import type { ShardId } from "../../types/ids.js";
 
 /** One of many clients calls a shard only now and then, and must not forget the overload between two calls. */
 const REMEMBERED_TIMEOUTS = 2;

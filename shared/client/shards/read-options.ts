@@ -1,6 +1,6 @@
 /** The options of reads and watches, which ShardClient and its keyspaces share. */
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import type { ReadFrom } from "../hosts/host-order.js";
+import type { ReadFrom } from "../hosts/host-ranking.js";
 
 /** Options of a read. */
 export interface ShardReadOptions extends ClientCallOptions {

@@ -22,7 +22,7 @@ import { DEPLOYMENT_KEY } from "../../wire/index.js";
 import { Connection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
 import { type AttemptOptions, HostLink, PARENT } from "../hosts/host-link.js";
-import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
+import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, SILENCE_MS } from "../hosts/timing.js";
@@ -73,7 +73,7 @@ export class ShardClient {
   /** Sent with every call. It names the deployment, so that no other one takes the call. */
   readonly #metadata = new Metadata();
   readonly #unfollow: (() => void) | undefined;
-  #order: HostOrder;
+  #ranking: HostRanking;
   #epoch = 0;
   readonly #check = new OptionCheck("ShardClient");
   readonly #hosts: Hosts;
@@ -100,7 +100,7 @@ export class ShardClient {
     const known = access ?? (isRegistry(route) ? route.access : {});
     this.#access = Access.of(known);
     this.#hosts = this.#createHosts(clientEnvOf(this.#access));
-    this.#order = new HostOrder(this.#hosts.env);
+    this.#ranking = new HostRanking(this.#hosts.env);
     // A registry of an older copy of this package knows no deployments.
     this.#unfollow = isRegistry(route)
       ? route.followDeployment?.((id, isMove) => this.#onDeployment(id, isMove))
@@ -325,14 +325,14 @@ export class ShardClient {
       forwarders: (hosts) => this.#forwarders(hosts),
       silenceOf: (host) => host.connection.silence(),
       onAnswer: (shardId, address, from) => {
-        this.#order.onAnswer(address, shardId);
+        this.#ranking.onAnswer(address, shardId);
         if (from === "leader") this.#stayWith(shardId, address);
       },
       onUnreachable: (address) => {
-        this.#order.onUnreachable(address);
+        this.#ranking.onUnreachable(address);
         if (isRegistry(this.#route)) this.#route.hurry?.();
       },
-      onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
+      onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
       retries: new Retries(env),
       quickMethods: new QuickMethods(),
@@ -356,7 +356,7 @@ export class ShardClient {
     this.#epoch += 1;
     // In the new deployment, the same shard ids may belong to other keyspaces.
     this.#keyspaces?.closePools(movedError());
-    this.#order = new HostOrder(this.#hosts.env);
+    this.#ranking = new HostRanking(this.#hosts.env);
     this.#disconnect();
   }
 
@@ -372,7 +372,7 @@ export class ShardClient {
     const all = new Set(followed === undefined ? hosts : [...hosts, this.host(followed)]);
     return [...all].filter(
       ({ address, connection }) =>
-        !connection.liveness.isSilent() && (address === followed || !this.#order.isAvoided(address)),
+        !connection.liveness.isSilent() && (address === followed || !this.#ranking.isAvoided(address)),
     );
   }
 
@@ -449,7 +449,7 @@ export class ShardClient {
   /** Empty if the `Route` must be asked. */
   #knownHostsOf(shardId: ShardId, from: ReadFrom): readonly HostClient[] {
     const route = this.#route;
-    if (isRegistry(route)) return this.#order.of(this.#registered(route, shardId), from, shardId);
+    if (isRegistry(route)) return this.#ranking.of(this.#registered(route, shardId), from, shardId);
     return this.#ordered(shardId, this.#addresses.get(shardId) ?? [], from);
   }
 
@@ -468,7 +468,7 @@ export class ShardClient {
 
   #ordered(shardId: ShardId, addresses: readonly string[], from: ReadFrom): readonly HostClient[] {
     const hosts = addresses.map((address) => this.host(address));
-    return this.#order.of(hosts, from, shardId);
+    return this.#ranking.of(hosts, from, shardId);
   }
 
   /** Tries the host that answered first next time. Not used with a registry. */

@@ -16,7 +16,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
-import type { ReadFrom } from "../hosts/host-order.js";
+import type { ReadFrom } from "../hosts/host-ranking.js";
 import { DEFAULT_TIMEOUT_MS } from "../hosts/timing.js";
 import type { ShardReadOptions } from "./read-options.js";
 import { SessionPool } from "./session-pool.js";

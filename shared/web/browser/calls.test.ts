@@ -39,7 +39,10 @@ function open(t: TestContext, stepMs: number, objectsPerStep = Number.POSITIVE_I
       for (const key of keysPerStep) call(key ?? `key${made.length}`);
       nowMs += stepMs;
       t.mock.timers.tick(stepMs);
-      for (const id of [...queues.values()].filter(({ length }) => length > 0).slice(0, objectsPerStep).flatMap((queue) => queue.shift() ?? [])) {
+      for (const id of [...queues.values()]
+        .filter(({ length }) => length > 0)
+        .slice(0, objectsPerStep)
+        .flatMap((queue) => queue.shift() ?? [])) {
         Object.assign(made[id] ?? {}, { hasRun: true });
         calls.onReply({ kind: "answer", id, value: NOTHING, refusal: undefined });
       }

@@ -149,7 +149,7 @@ test("after a sleep, a call waits for a new connection and its time", async (t) 
   assert.equal(sent()[0]?.latestMs, 2e12 + 59_750);
 });
 
-test("the client keeps the rate and the number of open calls, also of those that it has given up", async (t) => {
+test("the client obeys the limits on rate and open calls, and counts the calls that it has given up", async (t) => {
   const { page, welcome, pass, reply, sent } = begin(t);
   welcome();
   const stop = new AbortController();
@@ -192,7 +192,7 @@ test("follow refuses options that an old server would ignore, and asks for the l
   assert.equal(warn.mock.callCount(), 1);
 });
 
-test("after a passing failure, follow goes on from its position, and drops late rows of the old request", async (t) => {
+test("after a transient failure, follow resumes from its position, and drops late rows of the old request", async (t) => {
   const { page, welcome, pass, reply, sent } = begin(t);
   welcome();
   const rows = page.follow("room", "a", "messages");
@@ -213,7 +213,7 @@ test("after a passing failure, follow goes on from its position, and drops late 
 const WELCOME = { kind: "welcome", caller: "ann", timeMs: 1e12, ...LIMITS, heartbeatMs: 15_000 } as const;
 
 for (const event of ["online", "visibilitychange"]) {
-  test(`${event} tests the connection, keeps a live one and replaces a dead one`, async (t) => {
+  test(`${event} probes the connection, keeps a live one and replaces a dead one`, async (t) => {
     const { page, room, sockets, reply, sent, fire, pass, lose } = begin(t);
     reply({ ...WELCOME, takesPings: true });
     assert.deepEqual(sent(), [{ kind: "ping" }]);
@@ -245,7 +245,7 @@ for (const event of ["online", "visibilitychange"]) {
   });
 }
 
-test("a page that becomes hidden is not tested, unless it comes online", (t) => {
+test("a web page that becomes hidden does not probe its connection, unless it comes online", (t) => {
   const { document, reply, sent, fire } = begin(t);
   reply({ ...WELCOME, takesPings: true });
   sent();
@@ -256,7 +256,7 @@ test("a page that becomes hidden is not tested, unless it comes online", (t) => 
   assert.deepEqual(sent(), [{ kind: "ping" }]);
 });
 
-test("each failed attempt has a reason, also before the first connection", async (t) => {
+test("each failed attempt has a reason, even before the first connection", async (t) => {
   const { page, room, reasons, end, lose, pass, welcome } = begin(t, undefined, { timeoutMs: 1_000 });
   const failed = assert.rejects(room.count(), { code: "DL_ERR_TIMEOUT", message: /too many connections/ });
   lose();
@@ -272,7 +272,7 @@ test("each failed attempt has a reason, also before the first connection", async
   assert.equal(page.reason, "");
 });
 
-test("an asynchronous address may fail, hang or come late, and is asked again before a refusal", async (t) => {
+test("an asynchronous address function may fail, hang or resolve late, and is called again before a refusal", async (t) => {
   const asked: { resolve(url: string): void; reject(error: Error): void }[] = [];
   const address = () => new Promise<string>((resolve, reject) => asked.push({ resolve, reject }));
   const { page, sockets, reasons, end, pass, welcome, lose } = begin(t, address);
@@ -373,7 +373,7 @@ test("a call belongs to the login under which it was made", async (t) => {
   await Promise.all(ofBob);
 });
 
-test("a hook does not try again after an error that no retry can cure", async (t) => {
+test("a hook does not retry after a permanent error", async (t) => {
   const { page, room, reply, sent, pass } = begin(t);
   reply(WELCOME);
   const retries: Record<string, number> = {};
@@ -411,7 +411,7 @@ test("replies arrive in the parts of two lanes, and a new connection drops half 
   assert.deepEqual(await answers, ["lane 0", "lane 1"]);
 });
 
-test("while a server renders, a client starts nothing, and its calls fail at once", async (t) => {
+test("while a server renders, a client starts nothing, and its calls fail immediately", async (t) => {
   const opened = t.mock.fn(class extends EventTarget {});
   const [timers, onState] = [t.mock.method(globalThis, "setTimeout"), t.mock.fn()];
   const addresses = ["/objects", () => assert.fail("needs a page"), async () => "ws://a/", () => Promise.reject()];

@@ -27,7 +27,7 @@ function bytesOrCode(write: () => Uint8Array): unknown {
   }
 }
 
-test("a page writes the same bytes as a host, refuses the same values, and reads what a host writes", () => {
+test("the browser codec writes the same bytes as a host, rejects the same values, and reads what a host writes", () => {
   let accepted = 0;
   const property = fc.property(anything, (value) => {
     const expected = bytesOrCode(() => encodeValue(value, "value"));
@@ -44,7 +44,7 @@ test("a page writes the same bytes as a host, refuses the same values, and reads
   assert.ok(accepted > 300, `${accepted} values were accepted`);
 });
 
-test("values of another frame pass, and cycles, classes and deep values do not", () => {
+test("values from another realm are encoded, and cycles, classes and deep values do not", () => {
   const foreign = runInNewContext("({ map: new Map([[1, new Set([new Uint8Array(1)])]]), list: [{}] })");
   assert.deepEqual([...encode(foreign)], [...encodeValue(foreign, "value")]);
   const cycle: unknown[] = [];
@@ -56,7 +56,7 @@ test("values of another frame pass, and cycles, classes and deep values do not",
   }
 });
 
-test("a page refuses the integers that a host refuses, and reads the others alike, also with a long run of one byte", () => {
+test("the browser codec rejects the integers that a host rejects, and reads the others alike, even with a long run of one byte", () => {
   const valueOrRefusal = (read: () => unknown): unknown => {
     try {
       return read();

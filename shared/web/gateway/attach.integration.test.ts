@@ -69,7 +69,7 @@ async function serve(t: TestContext, more: Partial<AttachOptions> = {}) {
   return { ...web, options, attachment, log, stats: attachment.stats };
 }
 
-test("a page calls as its user, with the values and refusals of objects, and in the order of its calls", async (t) => {
+test("a browser client calls as its user, with the values and refusals of objects, and in the order of its calls", async (t) => {
   const { url } = await serve(t);
   const states: string[] = [];
   const page = pageOf(t, url, "Zoë K", { onState: (state) => states.push(state) });
@@ -94,7 +94,7 @@ test("a page calls as its user, with the values and refusals of objects, and in 
   assert.deepEqual([states, page.caller], [["connecting", "open", "closed"], "Zoë K"]);
 });
 
-test("what is not opened stays closed, and a page learns no text of the server", async (t) => {
+test("types and methods that are not opened stay closed, and a browser client gets no internal error message", async (t) => {
   const { url, log, stats, server, options } = await serve(t);
   const page = pageOf(t, url, "eve");
   const loose = (type: string, key: string) =>
@@ -152,7 +152,7 @@ test("the hosts keep a type closed whose definition there has no authorize", asy
   assert.match(log.join(), /on the hosts has no authorize/);
 });
 
-test("a call whose answer was lost counts once on another server, and its id is of no use to another user", async (t) => {
+test("a call whose answer was lost is applied once when it is repeated on another server, and another user cannot use its id", async (t) => {
   const [first, second] = [await serve(t), await serve(t)];
   let { url } = first;
   const sockets: WebSocket[] = [];
@@ -181,7 +181,7 @@ test("a call whose answer was lost counts once on another server, and its id is 
   assert.equal(await ann.call(1, "say", ["other"]), "DL_ERR_CALL_ID_REUSED");
 });
 
-test("a call with a wrong time is corrected, and counts once", async (t) => {
+test("a call with a wrong deadline is corrected, and is applied once", async (t) => {
   const { url, stats } = await serve(t);
   const room = pageOf(t, url, "ann").object<Room>("room", "clock");
   assert.equal(await room.add(), 1);
@@ -194,7 +194,7 @@ test("a call with a wrong time is corrected, and counts once", async (t) => {
   assert.deepEqual(stats().failures, { DL_ERR_CALL_EXPIRED: 1, DL_ERR_INVALID_ARGUMENT: 1 });
 });
 
-test("only pages of the own origin connect, also behind a proxy that ends TLS", async (t) => {
+test("only web pages of the server's own origin connect, even behind a proxy that terminates TLS", async (t) => {
   const { url, address, stats, log } = await serve(t, { origins: ["https://App.example:443"] });
   const verdictOf = (headers: Record<string, string>, to = url, more = {}): Promise<string> => {
     const page = new RawPage(t, to, "ann", { headers, ...more });
@@ -266,7 +266,7 @@ test("attach shares its server, serves the client, and leaves nothing behind", a
   assert.deepEqual([server.listenerCount("upgrade"), attachment.stats().pages], [1, 0]);
 });
 
-test("a WebSocket library that takes every upgrade does not see those of the path, in either order", async (t) => {
+test("a WebSocket library that handles every upgrade does not get those for the attached path, whichever is added first", async (t) => {
   for (const isFirst of [true, false]) {
     const { server, address, url } = await webServer(t);
     const greedy = (): WebSocketServer =>
@@ -283,7 +283,7 @@ test("a WebSocket library that takes every upgrade does not see those of the pat
   }
 });
 
-test("other requests go as without attach, also those that offer an upgrade", async (t) => {
+test("other requests are served as without attach, including those that offer an upgrade", async (t) => {
   const server = createServer(async (request, response) => response.end(`${request.url} ${await text(request)}`));
   const address = await listening(t, server);
   const agent = new Agent({ keepAlive: true, maxSockets: 1 });
@@ -313,7 +313,7 @@ test("other requests go as without attach, also those that offer an upgrade", as
   assert.equal(server.listenerCount("upgrade"), 0);
 });
 
-test("an exception while a page is admitted ends only its connection", async (t) => {
+test("an exception while a client is admitted ends only its connection", async (t) => {
   const { url, log } = await serve(t);
   const failing = t.mock.method(WebSocketServer.prototype, "handleUpgrade", secret);
   await new RawPage(t, url, "ann").ended;
@@ -340,7 +340,7 @@ for (const isPeriodic of [false, true]) {
   });
 }
 
-test("a page without a login is refused, one whose login ends is closed, and a failing check is tried again", async (t) => {
+test("a browser client without a login is refused, one whose login ends is closed, and a failing check is tried again", async (t) => {
   const sessions = new Map<string, unknown>([
     ["a", "ann"],
     ["b", "bob"],
@@ -387,7 +387,7 @@ test("a page without a login is refused, one whose login ends is closed, and a f
   assert.equal(await bob.object<Room>("room", "login").mine(), "eve 1");
 });
 
-test("watches are shared within one caller only, and each begins with the present answer", async (t) => {
+test("watches are shared within one caller only, and each begins with the current answer", async (t) => {
   const { url, stats } = await serve(t);
   const watchAs = (user: string) => pageOf(t, url, user).object<Room>("room", "watched").watch("mine");
   const watches = ["ann", "ann", "bob"].map(watchAs);

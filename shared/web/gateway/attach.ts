@@ -49,7 +49,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
     // Node has removed its own error listener, and an error without a listener would crash the process.
     socket.on("error", () => socket.destroy());
-    gate
+    authenticator
       .then((opened) => opened.admit(request, socket, head))
       .catch((error) => {
         socket.destroy();
@@ -70,7 +70,9 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
       });
   };
   const stopServing = intercept(server, settings.path, { onUpgrade, onClientRequest });
-  const gate = import("./gate.js").then(({ Gate }) => new Gate({ settings, route, monitor, env }, stopping.signal));
+  const authenticator = import("./connection-authenticator.js").then(
+    ({ ConnectionAuthenticator }) => new ConnectionAuthenticator({ settings, route, monitor, env }, stopping.signal),
+  );
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     stopServing();
@@ -78,10 +80,10 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
     // Disconnect immediately, so that browser clients repeat their calls on another server, instead of getting errors
     // from an object client that is closing.
     stopping.abort();
-    await (await gate).closed;
+    await (await authenticator).closed;
   };
   return {
-    recheck: async (caller) => await (await gate).recheck(caller),
+    recheck: async (caller) => await (await authenticator).recheck(caller),
     stats: () => structuredClone(monitor.stats),
     close() {
       closing ??= close();

@@ -23,9 +23,9 @@ import {
   type Request,
   type WatchRequest,
 } from "../browser/protocol.js";
+import { ClientLink } from "./client-link.js";
 import type { Feeds } from "./feeds.js";
 import { FrameWriter, frameOf } from "./frames.js";
-import { Line } from "./line.js";
 import type { Monitor, PageStats } from "./monitor.js";
 import { Outlet } from "./outlet.js";
 import { checkOpen, PublicError, readRequest } from "./requests.js";
@@ -70,7 +70,7 @@ export class Connection {
   #openCalls = 0;
   /** Size of the failure replies to watches and `follow` that wait in the sender. */
   #failureBytes = 0;
-  readonly #line: Line;
+  readonly #link: ClientLink;
   /**
    * Set once the client has said that it reads parts. Clients of version 0.3 get each reply immediately and in one
    * piece.
@@ -89,7 +89,7 @@ export class Connection {
     this.#socket = socket;
     this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
     this.#allowance = new Allowance(messagesPerSecond, BURST_SECONDS, env.now());
-    this.#line = new Line(env, (token) => this.#write(frameOf({ kind: "beat", token, timeMs: route.time() })));
+    this.#link = new ClientLink(env, (token) => this.#write(frameOf({ kind: "beat", token, timeMs: route.time() })));
     setMaxListeners(0, this.signal);
     const heartbeat = env.timers.every(heartbeatMs, () => this.#beat());
     this.signal.addEventListener("abort", () => {
@@ -104,7 +104,7 @@ export class Connection {
       this.cutOff(isLarge ? "messageBytes" : "malformed", error.message);
     });
     webSocket.on("close", () => this.#ending.abort());
-    socket.on("data", ({ length }: Buffer) => this.#line.onReceived(length));
+    socket.on("data", ({ length }: Buffer) => this.#link.onReceived(length));
     socket.on("drain", () => this.#resumeSending());
     this.send({
       kind: "welcome",
@@ -178,7 +178,7 @@ export class Connection {
   }
 
   #beat(): void {
-    if (this.#line.countHeartbeat()) this.#line.beat();
+    if (this.#link.countHeartbeat()) this.#link.beat();
     else this.cutOff("silent", "the page does not answer heartbeats");
   }
 
@@ -202,15 +202,15 @@ export class Connection {
   /** True for a message that the server has asked for, which does not count towards the rate limit. */
   #acknowledges(request: Request): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
-    if (request.kind !== "beat" || !this.#line.onAnswer(request.token)) return false;
+    if (request.kind !== "beat" || !this.#link.onAnswer(request.token)) return false;
     if (this.#sender !== undefined) this.#resumeSending();
     return true;
   }
 
   #onPing(): void {
-    if (this.#sender === undefined) this.#sender = new Sender(this.#line, this.#frames, this.#socket);
+    if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
     // The client sent its answers to earlier beats before this ping, so an unanswered beat has not reached it yet.
-    else if (!this.#line.awaitsAnswer) this.#line.beat();
+    else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 
   /** Sends the waiting replies and wakes the outlets, when the link can take more. */

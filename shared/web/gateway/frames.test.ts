@@ -35,7 +35,7 @@ test("a browser reads replies of every length around the limits of the three hea
   assert.deepEqual(got, replies);
 });
 
-test("the frames of a turn leave together, large ones at once, and none after the connection has closed", () => {
+test("the frames of a turn are written together, large ones immediately, and none after the connection has closed", () => {
   const writes: number[] = [];
   const socket = { write: ({ length }: Uint8Array) => writes.push(length) } as unknown as Duplex;
   const due: (() => void)[] = [];

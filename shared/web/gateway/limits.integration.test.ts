@@ -12,7 +12,7 @@ import type { Timers } from "../../env/env.js";
 import { createRealEnv } from "../../env/real-env.js";
 import { defineObject } from "../../objects/define.js";
 import { encodeValue } from "../../objects/value.js";
-import { Gate } from "./gate.js";
+import { ConnectionAuthenticator } from "./connection-authenticator.js";
 import { Monitor } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
 import { checkOpen, PublicError, readRequest } from "./requests.js";
@@ -51,16 +51,19 @@ async function serve(t: TestContext, more: Partial<AttachOptions>) {
   const settings = settingsOf({ path: "/objects", types: [Room], authenticate: userOf, ...more });
   const monitor = new Monitor({ warn() {} }, env);
   const stopping = new AbortController();
-  const gate = new Gate({ settings, env, monitor, route: { time: () => 0, as: () => hosts } }, stopping.signal);
+  const authenticator = new ConnectionAuthenticator(
+    { settings, env, monitor, route: { time: () => 0, as: () => hosts } },
+    stopping.signal,
+  );
   const sockets: Duplex[] = [];
   server.on("upgrade", (request, socket, head) => {
     sockets.push(socket);
-    void gate.admit(request, socket, head);
+    void authenticator.admit(request, socket, head);
   });
   const bystander = await RawPage.open(t, url, "bystander");
   t.after(() => stopping.abort());
   return {
-    ...{ url, clock, sockets, bystander, gate, due, stats: monitor.stats },
+    ...{ url, clock, sockets, bystander, authenticator, due, stats: monitor.stats },
     fire(ms: number): void {
       for (const [call, of] of [...due]) if (of === ms) call();
     },
@@ -72,7 +75,7 @@ async function serve(t: TestContext, more: Partial<AttachOptions>) {
   };
 }
 
-test("messageBytes", async (t) => {
+test("a message larger than messageBytes disconnects its client", async (t) => {
   const { url, cutOff } = await serve(t, { limits: { messageBytes: 1_000 } });
   const page = await RawPage.open(t, url, "eve");
   const padded = (bytes: number) => ({
@@ -85,7 +88,7 @@ test("messageBytes", async (t) => {
 });
 
 for (const flood of ["calls", "pings", "padded calls", "false acknowledgments"]) {
-  test(`messagesPerSecond: ${flood}`, async (t) => {
+  test(`a flood beyond messagesPerSecond disconnects its client: ${flood}`, async (t) => {
     const { url, clock, cutOff } = await serve(t, { limits: { messagesPerSecond: 4 } });
     const page = await RawPage.open(t, url, "eve");
     /** The last message is a call, which shows that the client is still connected. */
@@ -108,7 +111,7 @@ for (const flood of ["calls", "pings", "padded calls", "false acknowledgments"])
   });
 }
 
-test("openCalls", async (t) => {
+test("a call beyond openCalls disconnects its client", async (t) => {
   const { url, cutOff, stats } = await serve(t, { limits: { openCalls: 3 } });
   const page = await RawPage.open(t, url, "eve");
   for (const id of [1, 2]) page.send(page.callOf(id, "hang", [], { key: "other" }));
@@ -120,7 +123,7 @@ test("openCalls", async (t) => {
   await cutOff("openCalls");
 });
 
-test("watches", async (t) => {
+test("a watch beyond the limit of watches is rejected", async (t) => {
   const { url, stats, cutOff } = await serve(t, { limits: { watches: 2 } });
   const page = await RawPage.open(t, url, "eve");
   const watch = (id: number) =>
@@ -137,7 +140,7 @@ test("watches", async (t) => {
   await eventually("nothing is left", () => stats.watches + stats.upstreams === 0);
 });
 
-test("unreadBytes", async (t) => {
+test("a client that leaves more than unreadBytes unread is disconnected", async (t) => {
   const reply = encodeValue({ kind: "answer", id: 1, value: LARGE, refusal: undefined }, "");
   // Two replies with their headers. The socket is corked, so that the kernel's buffers take none of it.
   const { url, sockets, stats, cutOff } = await serve(t, { limits: { unreadBytes: 2 * (reply.length + 10) } });
@@ -152,7 +155,7 @@ test("unreadBytes", async (t) => {
   await eventually("its memory is freed", () => socket.destroyed);
 });
 
-test("a page that never reads is cut off, by its answers or by its silence", async (t) => {
+test("a client that never reads is disconnected, for its unread answers or for its silence", async (t) => {
   const { url, fire, bystander, cutOff, stats } = await serve(t, {});
   const greedy = await RawPage.open(t, url, "eve");
   greedy.socket.pause();
@@ -175,7 +178,7 @@ test("a page that never reads is cut off, by its answers or by its silence", asy
   await cutOff("silent");
 });
 
-test("connectionsPerCaller", async (t) => {
+test("a user's connections beyond connectionsPerCaller are refused", async (t) => {
   const { url, stats } = await serve(t, { limits: { connectionsPerCaller: 2 } });
   const [first] = [await RawPage.open(t, url, "eve"), await RawPage.open(t, url, "eve")];
   assert.equal(await new RawPage(t, url, "eve").ended, "1013 this user has too many connections");
@@ -184,12 +187,12 @@ test("connectionsPerCaller", async (t) => {
   await RawPage.open(t, url, "eve");
 });
 
-test("a login is checked at intervals, also one that ends or hangs during its first check", async (t) => {
+test("a login is checked at intervals, including one that ends or hangs during its first check", async (t) => {
   const logins = new Map<string | undefined, string | Promise<string>>([
     ["bystander", "bystander"],
     ["ann", "ann"],
   ]);
-  const { url, fire, gate, due, stats, cutOff } = await serve(t, {
+  const { url, fire, authenticator, due, stats, cutOff } = await serve(t, {
     authenticate: (request) => logins.get(userOf(request)),
   });
   const ann = await RawPage.open(t, url, "ann");
@@ -215,7 +218,7 @@ test("a login is checked at intervals, also one that ends or hangs during its fi
   const bob = new RawPage(t, url, "bob");
   await eventually("the check has begun", isChecking);
   logins.delete("bob");
-  await gate.recheck("bob");
+  await authenticator.recheck("bob");
   answer("bob");
   assert.deepEqual([await bob.ended, stats.pages], ["1008 the login has ended", 1]);
 });

@@ -92,7 +92,7 @@ const endOf = async (reader: { readonly error?: unknown }): Promise<unknown> =>
 for (const [storage, client] of Object.entries(deployments)) {
   // The stream is opened in the name of its first reader.
   for (const removed of ["ann", "cat"]) {
-    test(`${removed} gets nothing from after her removal, and the others go on sharing one stream (${storage})`, async (t) => {
+    test(`${removed} gets nothing from after her removal, and the others keep sharing one stream (${storage})`, async (t) => {
       const users = ["ann", "bob", "cat"];
       const { owner, page, follow, stats, log } = await roomOf(t, removed, users, { client });
       const readers = new Map<string, Followed>();
@@ -131,7 +131,7 @@ for (const [storage, client] of Object.entries(deployments)) {
   }
 }
 
-test("a removal without a row ends the loop, also that of the last reader", async (t) => {
+test("a removal without a row ends the follow loop, even for the last reader", async (t) => {
   const { owner, follow, stats } = await roomOf(t, "quiet", ["ann", "bob"]);
   const ann = follow("ann");
   await reach("welcome", [ann]);
@@ -165,7 +165,7 @@ test("while members come and go and every row changes the state, each gets exact
   }
 });
 
-test("a stream with more readers than one request may name judges them all", async (t) => {
+test("a stream with more readers than one request may name authorizes them all", async (t) => {
   const { owner, page, follow, stats } = await roomOf(t, "large", ["ann", "bob"]);
   const ofAnn = page("ann");
   const many = Array.from({ length: PAGE_READERS_MAX }, () => follow("ann", ofAnn));
@@ -193,7 +193,7 @@ test("refused commands add nothing to the log", async () => {
   assert.ok((await revision()) - before < 10);
 });
 
-test("only the reads of pages may ask who has a right, and for a bounded number of names", async (t) => {
+test("only reads for browser clients may ask who is authorized, and for a bounded number of names", async (t) => {
   const shards = new ShardClient(async () => [drumline.addresses.api]);
   t.after(() => shards.close());
   const { shardId = 0 } = (await drumline.status())[0] ?? {};
@@ -218,7 +218,7 @@ test("only the reads of pages may ask who has a right, and for a bounded number 
   await assert.rejects(routeFor("owner", shards, HANG_MS).call(call), /only a web server/);
 });
 
-test("a web server of version 0.3 gets no shared stream, so its pages get only their own rows", async (t) => {
+test("a web server of version 0.3 gets no shared stream, so its browser clients get only their own rows", async (t) => {
   const old = await (await (await oldBuild("ef507d80")).objects()).connect(drumline.addresses.api, {
     timeoutMs: HANG_MS,
   });

@@ -5,8 +5,8 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { createRealEnv } from "../../env/real-env.js";
 import { decodeValue } from "../../objects/value.js";
 import type { Reply } from "../browser/protocol.js";
+import { ClientLink } from "./client-link.js";
 import { frameOf, payloadOf } from "./frames.js";
-import { Line } from "./line.js";
 import { Sender } from "./sender.js";
 
 const [STEP_MS, HEARTBEAT_MS, MIB] = [10, 15_000, 1024 * 1024];
@@ -19,7 +19,7 @@ const replyOf = (id: number, bytes: number): Reply => ({
 });
 
 /** A link with unlimited buffers, and a client at its end that answers each beat. */
-function lineOf(bytesPerSecond: number, roundTripMs: number) {
+function linkOf(bytesPerSecond: number, roundTripMs: number) {
   let nowMs = 0;
   let freeMs = 0;
   const onTheWay: { atMs: number; reply: Reply }[] = [];
@@ -28,13 +28,13 @@ function lineOf(bytesPerSecond: number, roundTripMs: number) {
     onTheWay.push({ atMs: freeMs + roundTripMs, reply: decodeValue(payloadOf(frame)) as Reply });
   };
   const env = { now: () => nowMs, random: createRealEnv().random };
-  const line = new Line(env, (token) => write(frameOf({ kind: "beat", token, timeMs: 0 })));
-  const sender = new Sender(line, { write }, { writableNeedDrain: false });
+  const link = new ClientLink(env, (token) => write(frameOf({ kind: "beat", token, timeMs: 0 })));
+  const sender = new Sender(link, { write }, { writableNeedDrain: false });
   const parts: Uint8Array[][] = [[], []];
   const arrived: Reply[] = [];
   const receive = (reply: Reply): void => {
     if (reply.kind === "beat") {
-      assert.ok(line.onAnswer(reply.token));
+      assert.ok(link.onAnswer(reply.token));
       sender.flush();
     } else if (reply.kind === "part") {
       const lane = parts[reply.lane] ?? assert.fail();
@@ -50,8 +50,8 @@ function lineOf(bytesPerSecond: number, roundTripMs: number) {
       nowMs += STEP_MS;
       while ((onTheWay[0]?.atMs ?? Infinity) <= nowMs) receive(onTheWay.shift()?.reply ?? assert.fail());
       if (nowMs % HEARTBEAT_MS > 0) continue;
-      assert.ok(line.countHeartbeat(), "the page counts as silent");
-      line.beat();
+      assert.ok(link.countHeartbeat(), "the page counts as silent");
+      link.beat();
     }
     return nowMs - beganMs;
   };
@@ -64,9 +64,9 @@ for (const [kbits, roundTripMs, overtakesMs] of [
   [400, 100, 2_500],
   [20_000, 600, 2_000],
 ] as const) {
-  test(`at ${kbits} kbit/s, rows fill the line, an answer overtakes them, and the page is never silent`, () => {
+  test(`at ${kbits} kbit/s, rows fill the link, an answer overtakes them, and the client is never silent`, () => {
     const bytesPerSecond = kbits * 125;
-    const { sender, arrived, runUntil, now } = lineOf(bytesPerSecond, roundTripMs);
+    const { sender, arrived, runUntil, now } = linkOf(bytesPerSecond, roundTripMs);
     const count = Math.max(2, Math.ceil((20 * bytesPerSecond) / MIB));
     for (let i = 0; i < count; i++) sender.sendUpdate(frameOf(replyOf(2, MIB)));
     assert.ok(sender.isCongested);
@@ -83,7 +83,7 @@ for (const [kbits, roundTripMs, overtakesMs] of [
 test("replies of any size arrive whole, and in the order of their lane", () => {
   const size = fc.oneof(fc.nat(200), fc.integer({ min: 16_300, max: 16_400 }), fc.nat(100_000));
   const property = fc.property(fc.array(fc.tuple(fc.boolean(), size), { maxLength: 12 }), (replies) => {
-    const { sender, arrived, runUntil } = lineOf(1e6, 20);
+    const { sender, arrived, runUntil } = linkOf(1e6, 20);
     const all = replies.map(([isAnswer, bytes], i) => replyOf(2 * i + Number(isAnswer), bytes));
     const laneOf = (list: Reply[], lane: number) => list.filter((reply) => "id" in reply && reply.id % 2 === lane);
     for (const reply of all) {
@@ -97,12 +97,12 @@ test("replies of any size arrive whole, and in the order of their lane", () => {
   fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
-test("a page that sends a large call is not silent, unless it never reads", () => {
-  const line = new Line(createRealEnv(), () => {});
+test("a client that sends a large call is not silent, unless it never reads", () => {
+  const link = new ClientLink(createRealEnv(), () => {});
   let heartbeats = 0;
-  for (; line.countHeartbeat(); heartbeats++) {
-    line.beat();
-    line.onReceived(5_000);
+  for (; link.countHeartbeat(); heartbeats++) {
+    link.beat();
+    link.onReceived(5_000);
   }
   assert.equal(heartbeats, 1_024);
 });

@@ -7,8 +7,8 @@
  * and the server hear from each other between two heartbeats.
  */
 import type { Duplex } from "node:stream";
+import type { ClientLink } from "./client-link.js";
 import { type FrameWriter, frameOf, payloadOf } from "./frames.js";
-import type { Line } from "./line.js";
 
 export const PART_BYTES = 16 * 1024;
 
@@ -23,15 +23,15 @@ interface Lane {
 }
 
 export class Sender {
-  readonly #line: Line;
+  readonly #link: ClientLink;
   readonly #frames: Pick<FrameWriter, "write">;
   readonly #socket: Pick<Duplex, "writableNeedDrain">;
   readonly #answers: Lane = { id: 0, waiting: [], bytes: 0, at: 0 };
   readonly #updates: Lane = { id: 1, waiting: [], bytes: 0, at: 0 };
   #onAnswerSent: (() => void) | undefined;
 
-  constructor(line: Line, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
-    this.#line = line;
+  constructor(link: ClientLink, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
+    this.#link = link;
     this.#frames = frames;
     this.#socket = socket;
   }
@@ -39,7 +39,7 @@ export class Sender {
   /** True while watches and `follow` should send nothing. */
   get isCongested(): boolean {
     const { bytes, at } = this.#updates;
-    return bytes > 0 && bytes - at >= this.#line.windowBytes;
+    return bytes > 0 && bytes - at >= this.#link.windowBytes;
   }
 
   get answerBytes(): number {
@@ -66,7 +66,7 @@ export class Sender {
 
   /** Sends as much as fits into the link's window. */
   flush(): void {
-    while (!this.#line.isFull && !this.#socket.writableNeedDrain) {
+    while (!this.#link.isFull && !this.#socket.writableNeedDrain) {
       if (!this.#sendNext(this.#answers) && !this.#sendNext(this.#updates)) return;
     }
   }
@@ -96,7 +96,7 @@ export class Sender {
       lane.at = (at + value.length) % reply.length;
     }
     this.#frames.write(frame);
-    this.#line.onSent(frame.length);
+    this.#link.onSent(frame.length);
     if (lane.at > 0) return true;
     lane.waiting.shift();
     lane.bytes -= first.frame.length;

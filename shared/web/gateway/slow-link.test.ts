@@ -74,7 +74,7 @@ test("a call overtakes a backlog of rows", async (t) => {
   assert.ok(rows.all.every(({ key }, i) => key === i + 1));
 });
 
-test("answers of more than unreadBytes arrive on one connection, and their commands count once", async (t) => {
+test("answers of more than unreadBytes arrive on one connection, and their commands are applied once", async (t) => {
   const { page, line, release, stats } = await serve(t, { unreadBytes: 100_000 });
   const keys = Array.from({ length: 10 }, (_, i) => `large ${i}`);
   const answers = keys.flatMap((key) => [50_000, 50_000].map((length) => page.object<Room>("room", key).add(length)));
@@ -101,7 +101,7 @@ test("a dropped answer is fetched again, and a failure of that does not claim th
   assert.deepEqual([await first, await command], ["1".padEnd(60_000), "1".padEnd(60_000)]);
 });
 
-test("a program that asks for parts and reads none piles up neither answers nor failures", async (t) => {
+test("a client that asks for parts and never reads cannot pile up answers or failures on the server", async (t) => {
   const { url, stats } = await serve(t, { unreadBytes: 1_000, openCalls: 3 });
   for (const limit of ["openCalls", "unreadBytes"] as const) {
     const page = await RawPage.open(t, url, "eve");
@@ -114,7 +114,7 @@ test("a program that asks for parts and reads none piles up neither answers nor 
   }
 });
 
-test("a ping gets a beat, unless one is on its way", async (t) => {
+test("a ping gets a beat, unless a beat is in flight", async (t) => {
   const { url } = await serve(t);
   const page = await RawPage.open(t, url, "ann");
   const beatsAfter = async (...requests: object[]) => {

@@ -91,7 +91,7 @@ async function follow(t: TestContext, key: string, start: { after?: number; last
   };
 }
 
-test("a store hides its rows after a logout, goes on behind them for the same user, and forgets them for another", async (t) => {
+test("a store hides its rows after a logout, resumes after them for the same user, and forgets them for another", async (t) => {
   await drumline.object(Room, "users").say("a");
   const { room, shows, logIn } = await follow(t, "users", { last: 1 });
   await shows("a");
@@ -118,7 +118,7 @@ test("a refused store keeps its result while it tries again, and drops the error
   await shows("");
 });
 
-test("a store begins anew when its object is replaced, unless the page has earlier rows", async (t) => {
+test("a store starts over when its object is replaced, unless the application has earlier rows", async (t) => {
   for (const text of ["a", "b"]) await drumline.object(Room, "replaced").say(text);
   const [all, rest] = [await follow(t, "replaced", {}), await follow(t, "replaced", { after: 1 })];
   await Promise.all([all.shows("a,b"), rest.shows("b")]);

@@ -36,7 +36,11 @@ async function startObserving(site: Site, id: string): Promise<() => Promise<Obs
   const [failing, replicas] = [new Set<string>(), new Set<string>()];
   let notes = 0;
   const poll = async (): Promise<number> => {
-    const [hosts, shards, status] = await Promise.all([control.hosts(PATIENT), control.shards(PATIENT), control.detailed.status(PATIENT)]);
+    const [hosts, shards, status] = await Promise.all([
+      control.hosts(PATIENT),
+      control.shards(PATIENT),
+      control.detailed.status(PATIENT),
+    ]);
     if (status.overloadNotes?.length) notes += 1;
     for (const { hostId, state } of hosts) if (state === "failing") failing.add(hostId);
     for (const shard of shards)

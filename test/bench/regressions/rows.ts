@@ -1,6 +1,16 @@
 /** The rows of the regression benchmark. test/bench/README.md describes them. */
 import type { Site } from "../workload/deployment.js";
-import { diskWrites, distantWrites, failover, hotWrites, largeBurst, mixedSizes, scrub, smallBurst, workerPool } from "./cluster-workloads.js";
+import {
+  diskWrites,
+  distantWrites,
+  failover,
+  hotWrites,
+  largeBurst,
+  mixedSizes,
+  scrub,
+  smallBurst,
+  workerPool,
+} from "./cluster-workloads.js";
 import { coldRows, embeddedBurst, watchLatency } from "./embedded-workloads.js";
 import type { Turn } from "./figures.js";
 

@@ -23,7 +23,7 @@ const WINDOW_MS = 1_000;
  */
 const MARKS_MAX = 1_024;
 
-export class Line {
+export class ClientLink {
   readonly #env: Pick<Context["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;
   /** The beats without an answer, each with the bytes that were sent before it. */

@@ -34,7 +34,7 @@ interface Distance {
   readonly dueMs: number;
 }
 
-export class HostOrder {
+export class HostRanking {
   readonly #distances = new Map<string, Distance>();
   readonly #avoidedUntilMs = new Map<string, number>();
   /** Replicas on which a call has timed out: until when each is avoided, by shard and address. */

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { HostOrder } from "./host-order.js";
+import { HostRanking } from "./host-ranking.js";
 
 /** A host with this round trip time; undefined: it does not answer. */
 function host(address: string, roundTripMs?: number) {
@@ -22,7 +22,7 @@ const names = (hosts: readonly { readonly address: string }[]): string => hosts.
 
 test("nearest: ordered by measured round trips, unreachable hosts last; a measurement serves many calls", async () => {
   const hosts = [host("c", 30), host("x"), host("a", 1), host("b", 2)];
-  const order = new HostOrder(REAL_CLIENT_ENV);
+  const order = new HostRanking(REAL_CLIENT_ENV);
   assert.equal(order.of(hosts, "nearest").length, 4, "nothing is waited for");
   await turn();
   for (let i = 0; i < 20; i++) assert.equal(names(order.of(hosts, "nearest")), "abcx");
@@ -34,7 +34,7 @@ test("nearest: ordered by measured round trips, unreachable hosts last; a measur
 
 test("leader keeps the given order, random does not; both try unreachable hosts last", () => {
   const hosts = [host("a"), host("b"), host("c")];
-  const order = new HostOrder(REAL_CLIENT_ENV);
+  const order = new HostRanking(REAL_CLIENT_ENV);
   assert.equal(names(order.of(hosts, "leader")), "abc");
   const orders = new Set(Array.from({ length: 500 }, () => names(order.of(hosts, "random"))));
   assert.equal(orders.size, 6);
@@ -48,7 +48,7 @@ test("leader keeps the given order, random does not; both try unreachable hosts 
 
 test("a replica on which a call has timed out is tried last, for its shard only and until it answers", () => {
   const hosts = [host("a"), host("b"), host("c")];
-  const order = new HostOrder(REAL_CLIENT_ENV);
+  const order = new HostRanking(REAL_CLIENT_ENV);
   order.onTimeout("a", 1);
   order.onAnswer("a", 2);
   assert.deepEqual([names(order.of(hosts, "leader", 1)), names(order.of(hosts, "leader", 2))], ["bca", "abc"]);

@@ -24,7 +24,7 @@ const SHOWN_CHARS_MAX = 200;
 /** The name of the user, or the counter of `PageStats.refused` that says why there is no name. */
 type Verdict = { readonly caller: string } | "login" | "authenticate";
 
-export class Gate {
+export class ConnectionAuthenticator {
   readonly #context: Context;
   readonly #shared: { readonly feeds: Feeds; readonly watches: Watches };
   readonly #sockets: WebSocketServer;
