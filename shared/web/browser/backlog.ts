@@ -1,6 +1,7 @@
 /**
  * The open calls of a browser client to one object. The web server runs them one after the other, so the hosts see only
  * one at a time, and cannot tell that the rest will be late. This class estimates their wait from the pace of the replies.
+ * Each method has its own pace, so cheap calls that wait behind expensive ones are not rejected.
  *
  * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. After a rejection,
  * the backlog is overloaded for half a timeout, and accepts only short waits.
@@ -15,6 +16,7 @@ const OBSERVED_SHARE = 0.25;
 export const OVERLOAD_WAIT_SHARE = 0.1;
 
 export interface TimedCall {
+  readonly invocation: { readonly name: string };
   readonly timeoutMs: number;
   readonly endMs: number;
 }
@@ -24,39 +26,46 @@ export class Backlog<Call extends TimedCall> {
   /** In the order in which they were made. */
   readonly calls = new Set<Call>();
   /** The calls that the server counts as open. */
-  sent = 0;
-  #intervals: number[] = [];
+  readonly sent = new Set<Call>();
+  /** By method: the last intervals before its replies, and their median. A method has no cost until it is measured. */
+  readonly #paces = new Map<string, { readonly intervals: readonly number[]; readonly ms: number }>();
   #repliedMs: number | undefined;
-  #msPerCall = 0;
   readonly #overload = new OverloadPeriod(0.5);
 
   constructor(object: string) {
     this.object = object;
   }
 
-  onReply(nowMs: number): void {
-    this.sent -= 1;
-    if (this.#repliedMs !== undefined)
-      this.#intervals = [...this.#intervals, nowMs - this.#repliedMs].slice(-INTERVALS);
+  onReply(call: Call, nowMs: number): void {
+    const { name } = call.invocation;
+    this.sent.delete(call);
+    if (this.#repliedMs !== undefined) {
+      const intervals = [...(this.#paces.get(name)?.intervals ?? []), nowMs - this.#repliedMs].slice(-INTERVALS);
+      const ms = intervals.length < INTERVALS ? 0 : ([...intervals].sort((a, b) => a - b)[INTERVALS >> 1] ?? 0);
+      this.#paces.set(name, { intervals, ms });
+    }
     this.#repliedMs = nowMs;
-    if (this.#intervals.length === INTERVALS)
-      this.#msPerCall = [...this.#intervals].sort((a, b) => a - b)[INTERVALS >> 1] ?? 0;
   }
 
   /** True if a new call would wait too long. It then counts as rejected. */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
-    const waitMs = this.calls.size * this.#msPerCall;
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)
-      ? waitMs > OVERLOAD_WAIT_SHARE * timeoutMs
-      : waitMs > timeoutMs && this.#hasLasted(nowMs);
+      ? this.#costOf(this.calls) > OVERLOAD_WAIT_SHARE * timeoutMs
+      : this.#hasLasted(nowMs) && this.#costOf(this.calls) > timeoutMs;
     return isTooLong && this.#noteRejection(timeoutMs, nowMs);
   }
 
   /** True if a waiting call would not be answered in time. Sending it would only turn a rejection into an unknown outcome. */
   rejectsLate(call: Call, nowMs: number): boolean {
     const margin = this.#overload.covers(call.timeoutMs, nowMs) ? 2 : 1;
-    const isLate = this.#hasLasted(nowMs) && nowMs + margin * (this.sent + 1) * this.#msPerCall >= call.endMs;
+    const isLate = this.#hasLasted(nowMs) && nowMs + margin * this.#costOf([...this.sent, call]) >= call.endMs;
     return isLate && this.#noteRejection(call.timeoutMs, nowMs);
+  }
+
+  #costOf(calls: Iterable<Call>): number {
+    let costMs = 0;
+    for (const { invocation } of calls) costMs += this.#paces.get(invocation.name)?.ms ?? 0;
+    return costMs;
   }
 
   #hasLasted(nowMs: number): boolean {

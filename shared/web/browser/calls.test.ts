@@ -26,10 +26,10 @@ function open(t: TestContext, stepMs: number, objectsPerStep = Number.POSITIVE_I
   };
   const welcome = { openCalls: 64, messageBytes: 100_000, takesDates: true };
   const calls = new Calls({ welcome, timeMs: 0, reason: "", flush } as unknown as Link);
-  const call = (key: string, args = NOTHING): void => {
+  const call = (key: string, args = NOTHING, name = "say"): void => {
     const one = { key, startMs: nowMs, tookMs: 0, result: "open", hasRun: false };
     const end = (result: string) => Object.assign(one, { result, tookMs: nowMs - one.startMs });
-    calls.call(made.push(one) - 1, { type: "room", key, name: "say", args }, TIMEOUT_MS, undefined).then(
+    calls.call(made.push(one) - 1, { type: "room", key, name, args }, TIMEOUT_MS, undefined).then(
       () => end("ok"),
       ({ code, outcome }) => end(`${code} ${outcome}`),
     );
@@ -87,6 +87,15 @@ test("an overload that is spread over many objects is rejected early, and wastes
     assert.equal(result, "DL_ERR_SYSTEM_BUSY rejected");
     assert.ok(tookMs <= 0.15 * TIMEOUT_MS, `rejected after ${tookMs} ms`);
   }
+});
+
+test("a burst of another method is not judged by the pace of the calls before it", async (t) => {
+  const { made, call, run } = open(t, 100);
+  for (let i = 0; i < 200; i++) call("hot");
+  await run(10_000);
+  for (let i = 0; i < 1_000; i++) call("hot", NOTHING, "cheap");
+  await run(1_000);
+  assert.deepEqual(new Set(made.map(({ result }) => result)), new Set(["ok", "open"]));
 });
 
 test("small calls pass an upload, except those to an object that has a waiting large call", async (t) => {

@@ -41,7 +41,7 @@ export class Calls {
   /** Calls to send on this connection. */
   #waiting = new Set<Call>();
   /** The calls that the server counts as open, including those that the client has given up. */
-  readonly #sent = new Map<number, Backlog<Call>>();
+  readonly #sent = new Map<number, Call>();
   /** By object. A backlog exists while it has calls in `#open` or `#sent`. */
   readonly #backlogs = new Map<string, Backlog<Call>>();
   /** Begins when a call times out in `#waiting`. That also detects an overload that is spread over many objects. */
@@ -128,8 +128,8 @@ export class Calls {
       if (sizeError === undefined) {
         this.#passes = extraMessagesOf(invocation.args.length) || this.#passes - 1;
         call.attempts += 1;
-        call.backlog.sent += 1;
-        this.#sent.set(id, call.backlog);
+        call.backlog.sent.add(call);
+        this.#sent.set(id, call);
         return bytes;
       }
       fail(call, sizeError.code, `${invocation.name} has ${bytes.length} bytes, at most ${welcome?.messageBytes}`);
@@ -160,25 +160,25 @@ export class Calls {
     if (this.#sent.size >= max) return undefined;
     const small = this.#passes > 0 ? this.#firstSmall() : undefined;
     if (this.#sent.size < max * (1 - RESERVED_SHARE)) return small ?? firstOf(this.#waiting);
-    if (small?.backlog.sent === 0) return small;
-    for (const { sent, calls } of this.#backlogs.values()) if (sent === 0) return firstOf(calls);
+    if (small?.backlog.sent.size === 0) return small;
+    for (const { sent, calls } of this.#backlogs.values()) if (sent.size === 0) return firstOf(calls);
     return undefined;
   }
 
   #forgetIfIdle({ object, sent, calls }: Backlog<Call>): void {
-    if (sent === 0 && calls.size === 0) this.#backlogs.delete(object);
+    if (sent.size === 0 && calls.size === 0) this.#backlogs.delete(object);
   }
 
   /** Returns false if the reply is not for a call. */
   onReply(reply: Answer | Failure): boolean {
-    const backlog = this.#sent.get(reply.id);
-    if (backlog === undefined) return false;
+    const call = this.#sent.get(reply.id);
+    if (call === undefined) return false;
+    const { backlog } = call;
     this.#sent.delete(reply.id);
-    backlog.onReply(performance.now());
+    backlog.onReply(call, performance.now());
     this.#forgetIfIdle(backlog);
     if (reply.kind === "answer") this.#answers += 1;
-    const call = this.#open.get(reply.id);
-    if (call === undefined) return true;
+    if (!this.#open.has(reply.id)) return true;
     if (reply.kind === "answer") call.settle(reply);
     else this.#onFailure(call, reply);
     return true;
@@ -200,7 +200,7 @@ export class Calls {
   repeatAll(): void {
     this.#sent.clear();
     for (const backlog of this.#backlogs.values()) {
-      backlog.sent = 0;
+      backlog.sent.clear();
       this.#forgetIfIdle(backlog);
     }
     this.#waiting = new Set(this.#open.values());
