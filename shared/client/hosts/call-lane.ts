@@ -11,10 +11,17 @@ import type { ShardId } from "../../types/ids.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
- * The share of a timeout for which a lane observes its calls before it changes its state. An overload begins no sooner
- * than the oldest call has waited this long, and ends when no call was rejected for this long.
+ * No call is rejected before one has really waited for this share of its timeout. An estimate alone would reject a burst
+ * of cheap calls that arrives behind expensive ones.
  */
-const OBSERVED_SHARE = 0.5;
+const WAITED_SHARE = 0.8;
+/** An overload ends when no call has been rejected for this share of a timeout. */
+const OVERLOAD_SHARE = 0.5;
+/**
+ * The backlog with which an overload begins is too long to serve. Its calls may then wait only for this share of their
+ * timeout. Otherwise each call would be sent with hardly any time left, and be applied after its caller has given up.
+ */
+const BACKLOG_WAIT_SHARE = 0.5;
 /**
  * The share of its timeout that a call may wait under overload. With a fixed time instead, a large pool of callers that
  * retry would never get out of the overload, however long their timeout.
@@ -68,7 +75,9 @@ export class CallLane<Call extends QueuedCall> {
   #weight = 0;
   /** The number of calls by key. Most lanes never have a call, and so need no map. */
   #counts: Map<string, number> | undefined;
-  readonly overload = new OverloadPeriod(OBSERVED_SHARE);
+  readonly overload = new OverloadPeriod(OVERLOAD_SHARE);
+  /** The beginning of an overload, unless the lane was only stalled. A stalled lane may serve its whole backlog later. */
+  readonly #onset = new OverloadPeriod(BACKLOG_WAIT_SHARE);
 
   get length(): number {
     return this.#in.length + this.#out.length;
@@ -134,8 +143,17 @@ export class CallLane<Call extends QueuedCall> {
     const isOverloaded = this.overload.covers(timeoutMs, nowMs);
     if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_WAIT_SHARE;
     // A queue that is stalled, as during an election, says nothing about the throughput that follows.
-    const isMeasured = waitedMs > timeoutMs * OBSERVED_SHARE && progressMs > first.askedMs;
-    return isMeasured && expectedMs > waitMaxMs(timeoutMs);
+    const isMeasured = waitedMs > timeoutMs * WAITED_SHARE && progressMs > first.askedMs;
+    if (!isMeasured || expectedMs <= waitMaxMs(timeoutMs)) return false;
+    this.#onset.noteRejection(timeoutMs, nowMs);
+    return true;
+  }
+
+  /** True if a waiting call is no longer worth sending. */
+  hasExpired({ askedMs, timeoutMs }: Call, nowMs: number): boolean {
+    return (
+      nowMs - askedMs > (this.#onset.covers(timeoutMs, nowMs) ? BACKLOG_WAIT_SHARE * timeoutMs : waitMaxMs(timeoutMs))
+    );
   }
 
   #countOf(key: string | undefined): number {
@@ -153,6 +171,6 @@ export class CallLane<Call extends QueuedCall> {
 }
 
 /** With less time left, sending a call would only turn a rejection into an unknown outcome. */
-export function waitMaxMs(timeoutMs: number): number {
-  return timeoutMs - Math.min(GRACE_MS, timeoutMs / 2);
+function waitMaxMs(timeoutMs: number): number {
+  return timeoutMs - Math.min(GRACE_MS, timeoutMs / 8);
 }

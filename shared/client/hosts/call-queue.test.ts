@@ -162,7 +162,7 @@ function steadyHost() {
 test("under lasting overload calls wait for a tenth of their timeout, until the overload has ended", () => {
   const { queue, offer } = steadyHost();
   assert.equal(offer(3, 700), 0, "so far it may be a burst");
-  offer(3, 1_300);
+  offer(3, 1_500);
   assert.ok(Math.abs(offer(3, 1_000) - 2_000) < 10, "the excess is rejected");
   assert.ok(Math.abs(queue.waiting - 100) < 10, `${queue.waiting} calls wait`);
   assert.equal(offer(50, 1, { timeoutMs: 1_500 }), 0, "callers with a longer timeout");
@@ -172,8 +172,22 @@ test("under lasting overload calls wait for a tenth of their timeout, until the 
 
 test("behind a long queue a call is rejected only if it cannot be answered in time", () => {
   const { offer } = steadyHost();
-  assert.equal(offer(700, 1) + offer(0, 600) + offer(600, 1), 0);
-  assert.ok(offer(1_000, 1) > 900);
+  const timeoutMs = 2_000;
+  assert.equal(offer(1_720, 1, { timeoutMs }) + offer(0, 1_650) + offer(1_500, 1, { timeoutMs }), 0);
+  assert.ok(offer(1_000, 1, { timeoutMs }) > 700);
+});
+
+test("no call is rejected on an estimate before one has waited for 80 % of its timeout", () => {
+  const { offer } = steadyHost();
+  assert.equal(offer(790, 1) + offer(0, 780) + offer(5_000, 1), 0, "the new calls may be much cheaper");
+});
+
+test("when an overload begins, the calls that have used up half of their timeout are rejected", () => {
+  const { queue, offer } = steadyHost();
+  const timeoutMs = 2_000;
+  assert.equal(offer(3, 2_390, { timeoutMs }), 0);
+  offer(3, 50, { timeoutMs });
+  assert.ok(queue.waiting <= 3_000, `${queue.waiting} calls wait`);
 });
 
 test("the retries of a burst that began slowly are not mistaken for an overload", () => {

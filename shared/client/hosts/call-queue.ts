@@ -12,7 +12,7 @@
  * calls of its size, large or small, because the host has to read all of them before a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
-import { CallLane, type QueuedCall, waitMaxMs } from "./call-lane.js";
+import { CallLane, type QueuedCall } from "./call-lane.js";
 import { NEVER } from "./fate.js";
 
 /** A call is sent while less than this is open for its shard, so no call is too large. */
@@ -181,7 +181,7 @@ export class CallQueue<Call extends QueuedCall> {
   /** Removes the calls before the first one that is still worth sending. */
   #dropExpired(lane: CallLane<Call>): void {
     for (let call = lane.first; call !== undefined; call = lane.first) {
-      if (!call.isSettled && this.#nowMs - call.askedMs <= waitMaxMs(call.timeoutMs)) return;
+      if (!call.isSettled && !lane.hasExpired(call, this.#nowMs)) return;
       this.#takeFirst(lane);
       if (call.isSettled) continue;
       lane.overload.noteRejection(call.timeoutMs, this.#nowMs);
