@@ -55,7 +55,7 @@ test("sustained hang-ups set the timeout of their shard, for a limited time", as
   await serve(times(5, 3_000));
   assert.equal(begin().timeoutMs, TIMEOUT_MS);
   await serve([3_000]);
-  assert.deepEqual([begin().timeoutMs, begin(2).timeoutMs], [3_000, TIMEOUT_MS]);
+  assert.deepEqual([begin().timeoutMs, begin(2).timeoutMs], [2_700, TIMEOUT_MS]);
   await serve(times(15, undefined));
   assert.equal(begin().timeoutMs, TIMEOUT_MS);
 });

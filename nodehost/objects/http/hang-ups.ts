@@ -20,6 +20,8 @@ const FORGET_MS = 5_000;
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
 /** A learned timeout prevents the hang-ups that would confirm it. It must expire, because the callers may have changed. */
 const LEARNED_MS = 60_000;
+/** The learned timeout is this share of the callers' wait, so that a late rejection still reaches its caller. */
+const WAIT_SHARE = 0.9;
 /** A shorter timeout would fail the calls of patient callers on an ordinary slow commit. */
 const TIMEOUT_MIN_MS = 1_000;
 
@@ -61,7 +63,10 @@ class SlowShard {
     if (this.#waitsMs.push(waitedMs) === 1) this.#sinceMs = nowMs;
     if (this.#waitsMs.length < SUSTAINED.hangUps || nowMs - this.#sinceMs < SUSTAINED.ms) return;
     const medianMs = this.#waitsMs.sort((a, b) => a - b)[this.#waitsMs.length >> 1] ?? waitedMs;
-    this.#learned = { timeoutMs: Math.max(TIMEOUT_MIN_MS, Math.floor(medianMs)), untilMs: nowMs + LEARNED_MS };
+    this.#learned = {
+      timeoutMs: Math.max(TIMEOUT_MIN_MS, Math.floor(WAIT_SHARE * medianMs)),
+      untilMs: nowMs + LEARNED_MS,
+    };
     this.#restart();
   }
 
