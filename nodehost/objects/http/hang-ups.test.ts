@@ -1,6 +1,6 @@
 /** Callers that hang up, on a clock that the test moves. The test also decides how each call ends. */
 import assert from "node:assert/strict";
-import { EventEmitter } from "node:events";
+import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { OpError } from "../../../shared/errors.js";
@@ -13,7 +13,7 @@ function open() {
   const meter = { droppedHttpCalls: 0 };
   const hangUps = new HangUps(() => clock.nowMs, meter, TIMEOUT_MS);
   const begin = (shardId = 1) => {
-    const connection = Object.assign(new EventEmitter(), { destroyed: false });
+    const connection = new PassThrough();
     const sent = { timeoutMs: 0, settle: (_error?: OpError): void => {} };
     const ended = hangUps
       .call(shardId, connection, ({ timeoutMs, signal }) => {
@@ -28,7 +28,8 @@ function open() {
       );
     return {
       timeoutMs: sent.timeoutMs,
-      hangUp: () => Object.assign(connection, { destroyed: true }).emit("close"),
+      // A stream would emit the event only later, when the test has moved the clock.
+      hangUp: () => connection.destroy().emit("close"),
       end(error?: OpError): Promise<string> {
         sent.settle(error);
         return ended;
