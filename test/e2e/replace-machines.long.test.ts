@@ -61,7 +61,7 @@ test("all machines are replaced at half of the capacity, and no call fails", { t
     for (const cleanup of cleanups.reverse()) await cleanup();
   });
   const directory = await tempDir();
-  const app = join(directory, "app.mjs");
+  const app = join(directory, "counter.mjs");
   writeFileSync(app, APP);
   const hostFlags = (number: number) => ["--app-module", app, "--label", `machine=m${number}`];
   const cluster = new LocalCluster({ directory, downAfterMs: DOWN_AFTER_MS, program: MAIN, hostFlags });
@@ -76,7 +76,7 @@ test("all machines are replaced at half of the capacity, and no call fails", { t
   await eventually("all hosts are up", async () => {
     return (await cluster.control.hosts()).filter(({ state }) => state === "up").length === MACHINES;
   });
-  await drumline(`keyspace create main --shards ${SHARDS} --wait`);
+  await drumline(`keyspace create main --app counter --shards ${SHARDS} --wait`);
   const client = await connect(cluster.hosts.map(({ apiAddress }) => apiAddress));
   cleanups.push(() => client.close());
   const measure = (at: number) => client.object(Counter, `capacity-${at % KEYS}`).add();
@@ -89,7 +89,7 @@ test("all machines are replaced at half of the capacity, and no call fails", { t
     const [oldHost = assert.fail(), oldMaster = assert.fail()] = [cluster.hosts[at], cluster.masters[at]];
     await cluster.startHosts(1);
 
-    const replacing = drumline(`master replace ${oldMaster.raftAddress} 127.0.0.1:${port} --yes`);
+    const replacing = drumline(`master replace ${oldMaster.raftAddress} 127.0.0.1:${port} --yes --timeout 2m`);
     await eventually("the new master is added", async () => (await drumline("master status")).includes(`:${port} `));
     masters[at] = port;
     const name = `master-${port}`;
