@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { open } from "drumline/server";
-import { hasSqlite, NEEDS_NODE, sqlite } from "../sql/sqlite.js";
+import { hasSqlite, NEEDS_NODE, sqlite } from "../sql/machine.js";
 import { mirror } from "./mirror.js";
 import { Cart } from "./objects.js";
 

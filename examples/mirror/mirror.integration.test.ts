@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TestObjects } from "drumline/objects/testing";
-import { hasSqlite, NEEDS_NODE, sqlite } from "../sql/sqlite.js";
+import { hasSqlite, NEEDS_NODE, sqlite } from "../sql/machine.js";
 import { mirror } from "./mirror.js";
 import { Cart } from "./objects.js";
 

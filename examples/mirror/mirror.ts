@@ -2,7 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import { isOpError } from "drumline";
 import { type ChangeBatch, type FeedClient, valueToJson } from "drumline/objects";
-import type { Database, SqlValue } from "../sql/sqlite.js";
+import type { Database, SqlValue } from "../sql/machine.js";
 
 const SCHEMA = `
   PRAGMA journal_mode = WAL;

@@ -1,28 +1,48 @@
-/** The app that the hosts load (`drumline nodehost --app-module app.js`): the catalogue of a library. */
+/** The app that the hosts load (`drumline nodehost --app-module app.js`): task queues with leases. */
+import { setInterval } from "node:timers/promises";
 import type { App } from "drumline";
+import { Counter } from "prom-client";
 import { type Schema, SqlMachine } from "./machine.js";
 
 const schema: Schema = {
-  tables: `CREATE TABLE books (
-    id INTEGER PRIMARY KEY, shelf TEXT NOT NULL, copies INTEGER NOT NULL CHECK (copies >= 0)) STRICT`,
+  // AUTOINCREMENT never reuses an id, so a worker that is late cannot finish another task.
+  tables: `
+    CREATE TABLE tasks (
+      id INTEGER PRIMARY KEY AUTOINCREMENT, queue TEXT NOT NULL, body TEXT NOT NULL,
+      attempt INTEGER NOT NULL DEFAULT 0, leased_until INTEGER) STRICT;
+    CREATE INDEX by_queue ON tasks (queue, leased_until);
+    CREATE INDEX by_lease ON tasks (leased_until) WHERE leased_until IS NOT NULL`,
   commands: {
-    addBook: "INSERT INTO books (id, shelf, copies) VALUES (?, ?, ?)",
-    lend: "UPDATE books SET copies = copies - 1 WHERE id = ?",
+    push: "INSERT INTO tasks (queue, body) VALUES (:queue, :body) RETURNING id",
+    lease: `UPDATE tasks SET leased_until = :until, attempt = attempt + 1
+      WHERE id = (SELECT min(id) FROM tasks WHERE queue = :queue AND leased_until IS NULL) RETURNING id, body, attempt`,
+    finish: "DELETE FROM tasks WHERE queue = :queue AND id = :id",
+    expire: "UPDATE tasks SET leased_until = NULL WHERE leased_until <= :now",
   },
-  // The second release brought this command.
-  added: {
-    moveCopy: [
-      "UPDATE books SET copies = copies + 1 WHERE id = :to AND :from IN (SELECT id FROM books)",
-      "UPDATE books SET copies = copies - 1 WHERE id = :from AND :to IN (SELECT id FROM books) RETURNING copies",
-    ],
-  },
+  // The second release added this command.
+  added: { clear: "DELETE FROM tasks WHERE queue = :queue" },
   queries: {
-    shelves: "SELECT shelf, count(*) AS books, sum(copies) AS copies FROM books GROUP BY shelf ORDER BY shelf",
+    counts: `SELECT count(*) - count(leased_until) AS waiting, count(leased_until) AS leased
+      FROM tasks WHERE queue = :queue`,
+    overdue: "SELECT id FROM tasks WHERE leased_until <= :now LIMIT 1",
   },
 };
 
+const expired = new Counter({ name: "tasks_leases_expired_total", help: "Leases that ran out", registers: [] });
+
 export const app: App = {
-  name: "library",
+  name: "tasks",
   kind: "onDisk",
   create: (_shardId, _replicaId, { dataDir }) => new SqlMachine(schema, dataDir),
+
+  // Commands must not read the clock, so the leader puts the time into one. The query avoids needless log entries.
+  async whileLeader({ signal, propose, read }) {
+    for await (const _ of setInterval(1_000, undefined, { signal })) {
+      const now = Date.now();
+      if ((await read(JSON.stringify(["overdue", { now }]))) === "[]") continue;
+      expired.inc((await propose(JSON.stringify(["expire", { now }]))).value);
+    }
+  },
+
+  onHostStart: ({ metrics }) => metrics.registerMetric(expired),
 };

@@ -1,6 +1,9 @@
 /**
  * SQLite as an on-disk state machine, as in rqlite: each replica has a database file of its own, and runs the same
- * statements in the same order. A call is JSON (json.ts): the name of a command or query, and then its parameters.
+ * statements in the same order. This file knows no application: copy it into your project, and give it a Schema.
+ *
+ * A call is a JSON array: the name of a command or query, and then its parameters. Calls and rows keep the types of
+ * SQLite: `1` is an INTEGER with all its 64 bits, `1.0` a REAL, and `{"$blob":"AQI="}` a BLOB in base64.
  *
  * Clients send no SQL, because one `random()` or `datetime('now')` would make the replicas differ. A command that needs
  * a time or an id takes it as a parameter. Keep rowids far below 2^63, where SQLite begins to choose them at random.
@@ -10,9 +13,6 @@ import { createReadStream } from "node:fs";
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "drumline";
-import { Connection } from "./connection.js";
-import { type Call, parseCall, toJson, WrongCall } from "./json.js";
-import { type Database, type Row, sqlite } from "./sqlite.js";
 
 /**
  * One statement, or a list of statements that share their parameters and succeed or fail together.
@@ -22,7 +22,7 @@ type Statements = Readonly<Record<string, string | readonly string[]>>;
 
 /** Replicas replay old commands, so a release never changes or removes any of this, except for the queries. */
 export interface Schema {
-  /** Creates the database. A later table, index or trigger is the work of a command in `added`. */
+  /** Creates the database. A later table, index or trigger needs a command in `added`. */
   readonly tables: string;
   /** The commands of the first release. They must be deterministic. */
   readonly commands: Statements;
@@ -214,4 +214,150 @@ function codeOf(error: unknown): number {
 async function flush(file: string): Promise<void> {
   const handle = await open(file, "r");
   await handle.sync().finally(() => handle.close());
+}
+
+/** A connection to a SQLite database, with its prepared statements. */
+class Connection {
+  #database: Database | undefined;
+  readonly #prepared = new Map<string, Statement>();
+
+  get database(): Database {
+    if (this.#database === undefined) throw new Error("the database is not open");
+    return this.#database;
+  }
+
+  open(file: string, options: { readonly readOnly: boolean }): void {
+    this.#database = new (sqlite().DatabaseSync)(file, options);
+  }
+
+  all(sql: string, ...values: Call["values"]): Row[] {
+    return this.prepare(sql).all({}, ...values);
+  }
+
+  call(sql: string, { named, values }: Call): Row[] {
+    return this.prepare(sql).all(named, ...values);
+  }
+
+  prepare(sql: string): Statement {
+    const known = this.#prepared.get(sql);
+    if (known !== undefined) return known;
+    const statement = this.database.prepare(sql);
+    // SQLite would ignore the text after the first statement.
+    if (sql.slice(statement.sourceSQL.length).trim() !== "") throw new WrongCall("several statements must be a list");
+    statement.setReadBigInts(true);
+    statement.setAllowBareNamedParameters(false);
+    statement.setAllowUnknownNamedParameters(true);
+    this.#prepared.set(sql, statement);
+    return statement;
+  }
+
+  close(): void {
+    this.#prepared.clear();
+    this.#database?.close();
+    this.#database = undefined;
+  }
+}
+
+// Calls and rows as JSON.
+
+/** Far more would overflow the stack, and so stop every replica. */
+const PARAMETERS_MAX = 1_000;
+const USAGE = `a call must be a JSON array: a name, and then up to ${PARAMETERS_MAX} values or one object of named values`;
+
+/** The types of Node 20 lack these features. */
+const json = JSON as unknown as {
+  parse(text: string, revive: (key: string, value: unknown, context: { source?: string }) => unknown): unknown;
+  rawJSON(text: string): unknown;
+};
+
+/** A call that every replica refuses alike. */
+class WrongCall extends Error {}
+
+interface Call {
+  readonly name: string;
+  /** For `?`, as in `["lend", 7]`. */
+  readonly values: readonly SqlValue[];
+  /** For `:id`, as in `["lend", {"id": 7}]`. The keys have the colon. */
+  readonly named: Readonly<Record<string, SqlValue>>;
+}
+
+/** Throws WrongCall. */
+function parseCall(call: unknown): Call {
+  let parts: unknown;
+  try {
+    parts = json.parse(call instanceof Uint8Array ? Buffer.from(call).toString() : String(call), revive);
+  } catch {
+    throw new WrongCall(USAGE);
+  }
+  const [name, ...values] = Array.isArray(parts) ? parts : [];
+  const isNamed = values.length === 1 && values[0] !== null && Object.getPrototypeOf(values[0]) === Object.prototype;
+  const named = Object.fromEntries(Object.entries(isNamed ? values.pop() : {}).map(([key, one]) => [`:${key}`, one]));
+  const all = [...values, ...Object.values(named)];
+  if (typeof name !== "string" || all.length > PARAMETERS_MAX || !all.every(isValue)) throw new WrongCall(USAGE);
+  return { name, values, named: named as Call["named"] };
+}
+
+function toJson(rows: unknown): string {
+  return JSON.stringify(rows, (_key, value: unknown) => {
+    if (value instanceof Uint8Array) return { $blob: Buffer.from(value).toString("base64") };
+    if (typeof value === "bigint") return json.rawJSON(String(value));
+    if (typeof value !== "number") return value;
+    return json.rawJSON(
+      String(value)
+        .replace(/^-?\d+$/, "$&.0")
+        .replace("Infinity", "9e999"),
+    );
+  });
+}
+
+/** `node:sqlite` binds every number as a REAL. As in SQL, digits that exceed 64 bits are a REAL, too. */
+function revive(_key: string, value: unknown, { source = "" }: { source?: string }): unknown {
+  if (/^-?\d{1,19}$/.test(source) && BigInt.asIntN(64, BigInt(source)) === BigInt(source)) return BigInt(source);
+  const { $blob } = Object(value);
+  if (typeof $blob !== "string") return value;
+  const bytes = Buffer.from($blob, "base64");
+  if (bytes.toString("base64") !== $blob) throw new WrongCall(USAGE);
+  // An empty buffer without memory behind it would be bound as NULL.
+  return bytes.length > 0 ? bytes : Buffer.alloc(1).subarray(0, 0);
+}
+
+function isValue(value: unknown): value is SqlValue {
+  return value === null || value instanceof Uint8Array || ["string", "number", "bigint"].includes(typeof value);
+}
+
+// The parts of `node:sqlite` that this file uses, because the types of Node 20 lack them.
+
+export type SqlValue = string | number | bigint | Uint8Array | null;
+export type Row = Readonly<Record<string, SqlValue>>;
+
+interface Statement {
+  readonly sourceSQL: string;
+  all(named: Row, ...values: SqlValue[]): Row[];
+  iterate(): Iterable<Row>;
+  setReadBigInts(enabled: boolean): void;
+  setAllowBareNamedParameters(enabled: boolean): void;
+  setAllowUnknownNamedParameters(enabled: boolean): void;
+}
+
+export interface Database {
+  readonly isTransaction: boolean;
+  exec(sql: string): void;
+  prepare(sql: string): Statement;
+  close(): void;
+}
+
+interface Sqlite {
+  DatabaseSync: new (path: string, options?: { readonly readOnly: boolean }) => Database;
+  backup(source: Database, path: string): Promise<unknown>;
+}
+
+export const NEEDS_NODE = `This example needs Node 22.16 or newer, with node:sqlite. This is Node ${process.versions.node}.`;
+
+const found = process.getBuiltinModule("node:sqlite") as Partial<Sqlite> | undefined;
+
+export const hasSqlite = found?.backup !== undefined;
+
+export function sqlite(): Sqlite {
+  if (!hasSqlite) throw new Error(NEEDS_NODE);
+  return found as Sqlite;
 }

@@ -1,14 +1,13 @@
 /**
- * Replicated SQLite under masters. The example writes rows, enables a new command, kills the host of the leader, shows how the masters replace
- * its replica, and queries the new one. `npm run example sql`
+ * A sharded task queue on replicated SQLite. The example pushes tasks, lets a lease expire, enables the command of a new
+ * release, and kills a host while it pushes more tasks. `npm run example sql`
  */
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { MasterClient, ShardClient, ShardRegistry } from "drumline/client";
-import { textOf } from "../cluster.js";
 import { openDeployment } from "../deployment.js";
-import { REFUSED } from "./machine.js";
-import { hasSqlite, NEEDS_NODE } from "./sqlite.js";
+import { hasSqlite, NEEDS_NODE } from "./machine.js";
+import { Queues } from "./queues.js";
 
 if (!hasSqlite) {
   console.error(NEEDS_NODE);
@@ -16,63 +15,61 @@ if (!hasSqlite) {
 }
 
 const PATIENT = { timeoutMs: 60_000 };
-const BOOKS = 300;
+const NAMES = Array.from({ length: 30 }, (_, at) => `queue-${at}`);
 const deployment = await openDeployment(fileURLToPath(new URL("./app.js", import.meta.url)));
 try {
-  const masters = new MasterClient(deployment.master);
-  const shardId = await masters.createShard({ app: "library", name: "books", ...PATIENT });
-  await masters.waitForShards([shardId], PATIENT);
+  await deployment.run("keyspace", "create", "tasks", "--app", "tasks", "--shards", "4");
   const registry = await ShardRegistry.open(deployment.addresses);
-  await registry.waitFor({ name: "books" }, PATIENT);
   const client = new ShardClient(registry);
+  const keyspace = await client.keyspace("tasks", PATIENT);
+  const queues = new Queues(keyspace, PATIENT);
 
-  // Within a session a statement runs once, even if its host dies before it can respond.
-  const session = await client.withSession(shardId, PATIENT);
-  const run = async (name: string, ...parameters: unknown[]): Promise<string> => {
-    const { value, data } = await session.propose(JSON.stringify([name, ...parameters]), PATIENT);
-    return value === REFUSED ? `refused (${textOf(data)})` : `${value} ${value === 1 ? "row" : "rows"} changed`;
+  const fill = async (queue: string): Promise<void> => {
+    for (let number = 0; number < 10; number++) await queues.push(queue, `task ${number}`);
   };
-  for (let id = 1; id <= BOOKS; id++) await run("addBook", id, id % 3 === 0 ? "poetry" : "novels", 1);
-  const before = registry.addressesOf(shardId);
-  console.log(`${BOOKS} books are in the SQLite files of ${before.length} hosts`);
+  const total = async (): Promise<number> => {
+    const counts = await Promise.all(NAMES.map((queue) => queues.counts(queue)));
+    return counts.reduce((sum, { waiting, leased }) => sum + waiting + leased, 0);
+  };
+  await Promise.all(NAMES.map(fill));
+  console.log(`${await total()} tasks are in ${NAMES.length} queues on ${keyspace.shardIds.length} shards`);
 
-  // A command of a later release is enabled once every host has its code.
-  console.log(`move a copy: ${await run("moveCopy", { from: 1, to: 2 })}`);
-  for (const address of before) {
-    const known = await client.host(address).read(shardId, '["commands"]', PATIENT);
-    if (!JSON.parse(textOf(known ?? new Uint8Array())).includes("moveCopy"))
-      throw new Error(`${address} still has the old release`);
-  }
-  await run("enable", "moveCopy");
-  console.log(`move it after "enable": ${await run("moveCopy", { from: 1, to: 2 })}`);
+  await queues.push("mail", "welcome");
+  const abandoned = await queues.lease("mail", 500);
+  console.log(`a worker leases "${abandoned?.body}" (attempt ${abandoned?.attempt}), and never finishes it`);
+  await queues.whenWaiting("mail");
+  const task = await queues.lease("mail", 60_000);
+  console.log(`after the lease has expired, another worker gets "${task?.body}" (attempt ${task?.attempt})`);
+  if (task !== undefined) await queues.finish("mail", task);
 
-  // After many writes this happens by itself. Without the log, a new replica needs a copy of the database.
-  for (const address of before) await client.host(address).requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT);
+  // The command of a later release is enabled on each shard, once every host has its code.
+  await queues.clear("queue-1").catch((error: Error) => console.log(`clear a queue: ${error.message}`));
+  for (const shardId of keyspace.shardIds) await client.propose(shardId, '["enable", "clear"]', PATIENT);
+  console.log(`clear it after "enable": ${await queues.clear("queue-1")} tasks`);
 
-  const [leader = ""] = before;
+  const masters = new MasterClient(deployment.master);
+  await masters.waitForKeyspace("tasks", PATIENT);
   let seen = (await masters.events()).at(-1)?.sequence ?? 0;
-  deployment.kill(leader);
+  const [victim = ""] = registry.addressesOf(keyspace.shardOf("queue-0"));
+  const pushing = Promise.all(NAMES.map(fill));
+  deployment.kill(victim);
   const killedMs = performance.now();
   const say = (text: string): void => console.log(`${((performance.now() - killedMs) / 1000).toFixed(1)} s: ${text}`);
-  say("the host of the leader is killed");
-  say(`lend book 7: ${await run("lend", 7)}`);
-  say(`lend it again: ${await run("lend", 7)}`);
+  say("the host of a leader is killed");
+  await pushing;
+  say("300 more tasks are pushed");
 
-  let added: string | undefined;
   for (let isRepaired = false; !isRepaired; ) {
     await setTimeout(100);
-    added = registry.addressesOf(shardId).find((address) => !before.includes(address));
-    isRepaired = added !== undefined && (await masters.shard(shardId)).state === "healthy";
+    const isReplaced = keyspace.shardIds.every((shardId) => !registry.addressesOf(shardId).includes(victim));
+    isRepaired = isReplaced && (await masters.shards({ unhealthy: true })).length === 0;
     for (const { sequence, kind, text } of await masters.events({ after: seen })) {
       seen = sequence;
       if (/^(host|operation)\./.test(kind)) say(`${kind}: ${text}`);
     }
   }
-  say("the shard has three voters again");
-
-  // A stale read never leaves the host that it asks, so these rows come from the new file.
-  const rows = await client.host(added ?? "").read(shardId, '["shelves"]', { stale: true, ...PATIENT });
-  console.log(`the new replica says ${textOf(rows ?? new Uint8Array())}`);
+  say("all shards have three voters again");
+  console.log(`the queues hold ${await total()} tasks`);
   for (const open of [client, registry, masters]) open.close();
 } finally {
   await deployment.close();

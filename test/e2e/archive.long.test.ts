@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { hasSqlite, NEEDS_NODE, sqlite } from "../../examples/sql/sqlite.js";
+import { hasSqlite, NEEDS_NODE, sqlite } from "../../examples/sql/machine.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { exportOf, joined, marksOf, readerOf } from "../kit/archives.js";
 import { skipWithoutRclone, startBucket } from "../kit/bucket.js";

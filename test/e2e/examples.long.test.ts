@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { DiskStore } from "../../examples/disk-store.js";
-import { hasSqlite, NEEDS_NODE } from "../../examples/sql/sqlite.js";
+import { hasSqlite, NEEDS_NODE } from "../../examples/sql/machine.js";
 import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { runProgram } from "../kit/child.js";
 import { tempDir } from "../kit/temp.js";
@@ -20,15 +20,15 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   "on-disk-kv": [/^500 puts; key 42 is value 442$/, /^after a restart host three reads value 442$/],
   "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
   sql: [
-    /^300 books are in the SQLite files of 3 hosts$/,
-    /^move a copy: refused \(no command of this name is enabled\)$/,
-    /^move it after "enable": 2 rows changed$/,
-    / s: lend book 7: 1 row changed$/,
-    / s: lend it again: refused \(CHECK constraint failed/,
+    /^300 tasks are in 30 queues on 4 shards$/,
+    /^a worker leases "welcome" \(attempt 1\), and never finishes it$/,
+    /^after the lease has expired, another worker gets "welcome" \(attempt 2\)$/,
+    /^clear a queue: no command of this name is enabled$/,
+    /^clear it after "enable": 10 tasks$/,
+    / s: 300 more tasks are pushed$/,
     / s: host\.down: /,
-    / s: operation\.opened: .* replace: lost replica/,
-    / s: the shard has three voters again$/,
-    /^the new replica says \[\{"shelf":"novels","books":200,"copies":199\},\{"shelf":"poetry","books":100,"copies":100\}\]$/,
+    / s: all shards have three voters again$/,
+    /^the queues hold 590 tasks$/,
   ],
   chat: [/^here: ann, bob$/, /^bob reads ann: hello$/, /^bob in ann's own room: DL_ERR_NOT_AUTHORIZED$/],
   shop: [

@@ -1,10 +1,18 @@
-/** The state machine of the example `sql`. examples.long.test.ts runs the example itself. */
+/** The state machine of the example `sql`. examples.long.test.ts and sql-service.long.test.ts run the example itself. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { app } from "../../examples/sql/app.js";
-import { REFUSED, type Schema, SqlMachine } from "../../examples/sql/machine.js";
-import { hasSqlite, NEEDS_NODE, type Row, type SqlValue, sqlite } from "../../examples/sql/sqlite.js";
+import {
+  hasSqlite,
+  NEEDS_NODE,
+  REFUSED,
+  type Row,
+  type Schema,
+  SqlMachine,
+  type SqlValue,
+  sqlite,
+} from "../../examples/sql/machine.js";
 import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { runProgram } from "../kit/child.js";
@@ -13,6 +21,24 @@ import { HANG_MS } from "../kit/wait.js";
 
 const skip = hasSqlite ? false : NEEDS_NODE;
 const callOf = (...parts: unknown[]): Buffer => Buffer.from(JSON.stringify(parts));
+/** The schema of this example up to release 0.8. */
+const LIBRARY: Schema = {
+  tables: `CREATE TABLE books (
+    id INTEGER PRIMARY KEY, shelf TEXT NOT NULL, copies INTEGER NOT NULL CHECK (copies >= 0)) STRICT`,
+  commands: {
+    addBook: "INSERT INTO books (id, shelf, copies) VALUES (?, ?, ?)",
+    lend: "UPDATE books SET copies = copies - 1 WHERE id = ?",
+  },
+  added: {
+    moveCopy: [
+      "UPDATE books SET copies = copies + 1 WHERE id = :to AND :from IN (SELECT id FROM books)",
+      "UPDATE books SET copies = copies - 1 WHERE id = :from AND :to IN (SELECT id FROM books) RETURNING copies",
+    ],
+  },
+  queries: {
+    shelves: "SELECT shelf, count(*) AS books, sum(copies) AS copies FROM books GROUP BY shelf ORDER BY shelf",
+  },
+};
 const WRONG = [
   Buffer.from("DROP TABLE books"),
   callOf("constructor"),
@@ -33,13 +59,24 @@ const WRONG = [
 ];
 
 test("the machine passes the conformance kit", { skip }, async () => {
-  const books = [1, 2, 3].map((id) => callOf("addBook", id, "novels", 1));
-  const commands = [...books, callOf("lend", 1), ...WRONG.slice(-2), callOf("lend", 1), callOf("lend", 2)];
+  const queue = "mail";
+  const commands = [
+    ...["a", "b", "c"].map((body) => callOf("push", { queue, body })),
+    callOf("lease", { queue, until: 10 }),
+    callOf("push", { queue }),
+    callOf("clear", { queue }),
+    callOf("expire", { now: 10 }),
+    callOf("lease", { queue, until: 20 }),
+    callOf("finish", { queue, id: 1 }),
+    callOf("enable", "clear"),
+    callOf("clear", { queue }),
+    callOf("push", { queue, body: "d" }),
+  ];
   assert.deepEqual(await checkStateMachine(app, commands, kitDirectories(await tempDir())), []);
 });
 
 test("a wrong command is refused, and leaves the others of its batch alone", { skip }, async (t) => {
-  const machine = (await Reflect.apply(app.create, app, [1, 1, { dataDir: await tempDir() }])) as SqlMachine;
+  const machine = new SqlMachine(LIBRARY, await tempDir());
   t.after(() => machine.close());
   await machine.open();
   const commands = [callOf("addBook", 1, "novels", 2), ...WRONG, callOf("lend", 1)];
@@ -52,7 +89,7 @@ test("a wrong command is refused, and leaves the others of its batch alone", { s
 });
 
 test("a copy of a book moves only between two books that exist", { skip }, async (t) => {
-  const machine = (await Reflect.apply(app.create, app, [1, 1, { dataDir: await tempDir() }])) as SqlMachine;
+  const machine = new SqlMachine(LIBRARY, await tempDir());
   t.after(() => machine.close());
   await machine.open();
   const books = [1, 2].map((id) => callOf("addBook", id, "novels", 2));
@@ -70,7 +107,7 @@ test("the database of the example in 0.6 opens with its rows and its index", { s
     CREATE TABLE applied AS SELECT 7 AS entry;
     INSERT INTO books VALUES (1, 'novels', 2)`);
   old.close();
-  const machine = (await Reflect.apply(app.create, app, [1, 1, { dataDir }])) as SqlMachine;
+  const machine = new SqlMachine(LIBRARY, dataDir);
   t.after(() => machine.close());
   assert.equal(await machine.open(), 7);
   assert.deepEqual(machine.update([{ index: 8, cmd: callOf("lend", 1) }]), [{ value: 1 }]);

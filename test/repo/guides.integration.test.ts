@@ -35,6 +35,7 @@ export const Room = defineObject("room", {
   commands: {},
 });`,
   "order.ts": `export { Order } from "./docs-objects-effects-md-0.js";`,
+  "machine.mts": `export * from ${JSON.stringify(fileURLToPath(new URL("../../examples/sql/machine.js", import.meta.url)))};`,
   "your-app.ts": `import type { App } from "drumline";
 export declare const app: App;`,
   "your-machine.ts": `import type { StateMachine } from "drumline";
