@@ -163,9 +163,6 @@ export class Applier {
     return "idle";
   }
 
-  /**
-   * Entries with a session are applied one at a time: each must update the session table before the next is checked.
-   */
   #application(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
     const prefetch = this.disk && this.#prefetch(entry);
     if (prefetch !== undefined) return prefetch;
@@ -254,20 +251,34 @@ export class Applier {
     return undefined;
   }
 
-  /** Takes consecutive application entries that are likely to fit into the budget, at least one. */
+  /**
+   * Takes consecutive application entries that are likely to fit into the budget, at least one.
+   *
+   * A batch must have the same effect as applying its entries one by one, because replicas cut their batches differently.
+   * In memory, a large result can evict the session of the next entry, so an entry with a session is a batch of its own.
+   * On disk, results evict no sessions, so entries of different sessions cannot affect each other.
+   */
   #takeBatch(deadline: TimeMs): readonly Entry[] {
     const affordable = (deadline - this.#options.now()) / Math.max(this.#entryCostMs, 1e-6);
     const countMax = Math.min(Math.max(Math.floor(affordable), 1), BATCH_ENTRIES_MAX);
     const entries: Entry[] = [];
     let bytes = 0;
+    let clientIds: Set<string> | undefined;
     while (entries.length < countMax && bytes < BATCH_BYTES_MAX) {
       const entry = this.#queue.peek();
       if (entry === undefined || entry.type !== EntryType.Application) break;
-      if (entries.length > 0 && (entry.session !== undefined || bytes + entry.cmd.length > BATCH_BYTES_MAX)) break;
+      if (entries.length > 0 && bytes + entry.cmd.length > BATCH_BYTES_MAX) break;
+      const { session } = entry;
+      if (session !== undefined && entries.length > 0) {
+        if (this.disk === undefined || clientIds?.has(session.clientId) || !this.sessions.wouldApply(session)) break;
+      }
       bytes += entry.cmd.length;
       entries.push(entry);
       this.#queue.skip();
-      if (entry.session !== undefined || entry.index === this.#prefetched) break;
+      if (entry.index === this.#prefetched || (session !== undefined && this.disk === undefined)) break;
+      if (session === undefined) continue;
+      clientIds ??= new Set();
+      clientIds.add(session.clientId);
     }
     return entries;
   }
@@ -321,7 +332,11 @@ export class Applier {
     for (let i = 0; i < results.length; i++) {
       const entry = defined(entries[i], "an entry per result");
       const result = defined(results[i], "a result per entry");
-      if (entry.session !== undefined) this.sessions.record(entry.session, result);
+      if (entry.session !== undefined) {
+        // Later entries change the table only now, because a partial update may leave them unapplied.
+        if (i > 0) this.sessions.begin(entry.session, entry.index);
+        this.sessions.record(entry.session, result);
+      }
       // Only Drumline's own machines have partial updates, and they never reuse a result.
       if (this.#isOwn(entry)) sink.onResult(entry.key.sequence, entry.index, isPartial ? result : copyResult(result));
     }

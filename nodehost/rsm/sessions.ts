@@ -23,7 +23,13 @@ import { LazyMap } from "../../shared/lazy-map.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { EntrySession } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
-import { isClientId, SERIES_REGISTER, SERIES_UNREGISTER, type SessionRefusal } from "../../shared/types/session.js";
+import {
+  isClientId,
+  SERIES_MAX,
+  SERIES_REGISTER,
+  SERIES_UNREGISTER,
+  type SessionRefusal,
+} from "../../shared/types/session.js";
 import { hash64 } from "./hash.js";
 import type { Result } from "./state-machine.js";
 
@@ -133,6 +139,13 @@ export class SessionTable implements SessionAges {
     if (!session.results.has(seriesId)) return APPLY;
     const known = session.results.get(seriesId);
     return known === undefined ? refused("DL_ERR_SESSION_RESULT_LOST") : answered(copyOf(known));
+  }
+
+  /** True if `begin` would return "apply" now. Changes nothing. */
+  wouldApply({ clientId, seriesId, respondedTo }: EntrySession): boolean {
+    const session = seriesId > SERIES_MAX ? undefined : this.#sessions.get(clientId);
+    if (session === undefined) return false;
+    return seriesId > Math.max(session.respondedTo, respondedTo) && !session.results.has(seriesId);
   }
 
   /**

@@ -400,13 +400,11 @@ function setHex8(view: DataView, at: number, hex: string): void {
   view.setUint32(at + 4, Number.parseInt(hex.slice(8, 16), 16), false);
 }
 
+const HEX_OF_BYTE = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
+
+/** Uses a table, because `toString(16)` of a large number takes longer than decoding the rest of the entry. */
 function getHex8(view: DataView, at: number): string {
-  const high = view.getUint32(at, false).toString(16).padStart(8, "0");
-  return (
-    high +
-    view
-      .getUint32(at + 4, false)
-      .toString(16)
-      .padStart(8, "0")
-  );
+  let hex = "";
+  for (let i = at; i < at + 8; i++) hex += HEX_OF_BYTE[view.getUint8(i)];
+  return hex;
 }
