@@ -6,10 +6,10 @@
  * - The sink gets results in log order, after `applied` covers them, and only for keys of this replica and incarnation.
  * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are given to it again.
  * - After an exception, an invalid result or a wrong block checksum, the MachineFailure stays and nothing is applied.
- * - Results are checked on every replica, not only where a caller waits, so that a broken machine fails alike
- * everywhere.
- * - An on-disk machine with a full disk is lost, not failed: its memory may hold part of the batch, its disk is intact.
- * - An on-disk machine whose update meets damage is halted, not failed: its replica still stores entries and votes.
+ * - Results are checked on every replica, not only where a caller waits, so that a broken machine fails on all of them.
+ * - A full disk is no failure of an on-disk machine, which is reopened (MachineLost): its memory may hold part of the
+ * batch, but its disk is intact.
+ * - If an update finds damaged data, the on-disk machine is only halted: its replica still stores entries and votes.
  */
 import { defined } from "../../shared/assert.js";
 import type { OpError } from "../../shared/errors.js";
@@ -35,7 +35,7 @@ import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
 
 const BATCH_ENTRIES_MAX = 256;
 const BATCH_BYTES_MAX = 1024 * 1024;
-/** A prefetch decodes its entries in one step. */
+/** A prefetch decodes all its entries without yielding, so their size is limited. */
 const PREFETCH_BYTES_MAX = 128 * 1024;
 /** Weight of the newest batch in the moving average of the cost per entry. */
 const COST_WEIGHT = 0.3;
@@ -49,7 +49,7 @@ export class Applier {
   readonly checks = new StateChecks();
   /** An update found the disk full. The replica must be started again. */
   lacksRoom = false;
-  /** An update has met damage, so the machine's memory may hold part of a batch. */
+  /** An update has found damaged data, so the machine's memory may hold part of a batch. */
   isHalted = false;
   readonly #halts: (damage: OpError) => boolean;
   readonly #options: RsmOptions;
@@ -67,7 +67,7 @@ export class Applier {
   /** Estimated cost of one entry, to cut batches that would exceed the budget. */
   #entryCostMs = 0;
 
-  /** `halts` is told of damage that an update has met. If it returns false, the machine fails. */
+  /** `halts` is called when an update finds damaged data. It returns true to halt the machine, and false to fail it. */
   constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
     this.#halts = halts;
     this.#options = options;
@@ -114,7 +114,7 @@ export class Applier {
     this.#queue.push(block);
   }
 
-  /** Stops for good: no further entry is applied and the sink gets nothing more. */
+  /** Stops permanently: no further entry is applied and the sink gets nothing more. */
   stop(): void {
     this.#stopped = true;
     this.#queue.clear();
@@ -128,7 +128,7 @@ export class Applier {
     this.#membership = meta.membership;
   }
 
-  /** Halts the machine if this error of it is damage, and its replica can go on without it. */
+  /** Halts the machine if the error reports damaged data and the replica can continue without it. Returns true then. */
   haltsFor(error: unknown): boolean {
     if (this.disk === undefined || !isDamage(error) || !this.#halts(error)) return false;
     this.isHalted = true;
@@ -195,7 +195,7 @@ export class Applier {
     }
     this.#queue.putBack(entries);
     this.#batchEnd = this.#prefetched;
-    // After an error, the update meets the same problem.
+    // Errors are ignored, because the update will run into the same problem and report it.
     const end = (): void => {
       this.#updating = undefined;
     };
@@ -210,7 +210,9 @@ export class Applier {
     return undefined;
   }
 
-  /** The machine reports as its last entry one that machines never receive, so its state comes from another log. */
+  /**
+   * `open` returned the index of an entry that no machine ever receives, so the machine's state comes from another log.
+   */
   #notOfThisLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
   }
@@ -371,7 +373,7 @@ export class Applier {
     if (this.#isOwn(entry)) this.#options.sink.onResult(entry.key.sequence, entry.index, { value: entry.index });
   }
 
-  /** The hash of the machine's present state. */
+  /** The hash of the machine's current state. */
   hash(priority: Priority): string | Promise<string> | undefined {
     const { machine: owned, slicer, sink } = this.#options;
     const machine: Pick<StateMachine, "getHash"> & Partial<HashedInSteps> = owned.machine;
@@ -382,7 +384,7 @@ export class Applier {
   /** Hashes the state at a mark, unless an on-disk machine is already past it and so has the state of a later index. */
   #check(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
-    // A failing `getHash` must not fence the replica: all replicas would fail alike.
+    // A failing `getHash` must not fence the replica: it would fail on every replica, and stop the shard.
     const unhashed = (error: unknown): void => this.checks.noteFailure(index, failureText(error));
     try {
       // Urgent, because later entries wait for it.

@@ -1,6 +1,6 @@
 /**
  * Remembers the partial file of a broken snapshot transfer, one per replica, so that the next transfer can continue it.
- * Only within one process: a starting host removes unfinished files.
+ * This does not survive a restart, because a starting host removes unfinished files.
  *
  * Invariant: a directory is either kept here or used by one transfer. A partial file that cannot be continued is
  * removed.
@@ -38,7 +38,9 @@ export class BrokenTransfers {
     return undefined;
   }
 
-  /** Keeps the partial file and returns true if only the link broke and the same file can be requested again. */
+  /**
+   * Keeps the partial file and returns true if the error is a lost connection and the same file can be requested again.
+   */
   keep(replica: string, broken: BrokenTransfer, error: unknown): boolean {
     const isBroken = isOpError(error) && error.code === "DL_ERR_UNREACHABLE";
     if (!isBroken || broken.bytes === 0 || broken.meta.sizeBytes === 0 || this.#kept.has(replica)) return false;

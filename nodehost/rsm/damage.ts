@@ -1,12 +1,12 @@
 /**
- * What is known about damage to the data of one state machine. The replica's log is sound, so the replica goes on voting.
- * Whether it also serves depends on the other voters (engine/applying/damage-case.ts).
+ * Records that the data of a state machine is damaged. The replica's log is intact, so the replica keeps voting.
+ * Whether it also serves reads depends on the other voters (engine/applying/damage-case.ts).
  *
  * Invariant: damage is never forgotten while the machine is open.
  */
 import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 
-/** Longer texts are cut, because every report of the replica carries the text. */
+/** Longer messages are truncated, because every report to the masters includes the message. */
 const TEXT_LENGTH_MAX = 400;
 
 /** A machine reports damage by throwing this error. */
@@ -15,12 +15,12 @@ export function isDamage(error: unknown): error is OpError {
 }
 
 export class Damage {
-  /** The first finding, with the name of the file. */
+  /** The message of the first error, which names the file. */
   readonly what: string;
   /**
    * - undecided: the other voters have not answered yet. The machine serves what it can read.
-   * - yields: another voter is sound, so the machine serves no read and no copy.
-   * - servesOn: no other voter is sound. The machine serves what it can read.
+   * - yields: another voter is healthy, so the machine serves no reads and sends no snapshots.
+   * - servesOn: no other voter is healthy. The machine serves what it can read.
    */
   verdict: "undecided" | "yields" | "servesOn";
 
@@ -29,12 +29,12 @@ export class Damage {
     this.verdict = hasOtherVoter ? "undecided" : "servesOn";
   }
 
-  /** Clients repeat a call with this error on another replica. */
+  /** After this error, clients retry on another replica. */
   refusal(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `the data of this replica is damaged: ${this.what}`);
   }
 
-  /** The error for a caller whose read has met damage. */
+  /** The error for a caller whose read has found damaged data. */
   errorFor(error: OpError): OpError {
     return this.verdict === "servesOn" ? error : this.refusal();
   }

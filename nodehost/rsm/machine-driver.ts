@@ -73,7 +73,7 @@ export class SavedFiles implements SnapshotFiles {
 export class Driven {
   readonly machine: Machine;
   readonly found: string[] = [];
-  /** Where `update` made a Date of the present. That is no fault if the Date only goes into a log. */
+  /** The places where `update` read the current time through `Date`. That is harmless if the time is only logged. */
   readonly dateReads = new Set<string>();
   /** `update` has thrown or returned an invalid result, so a host would have stopped the replica. */
   hasFailed = false;
@@ -82,7 +82,7 @@ export class Driven {
   /** Undefined unless `watchDates` was called. */
   #clockAheadMs: number | undefined;
 
-  /** Replicas differ in the byte that overwrites commands, so a state that depends on it differs. */
+  /** Each replica overwrites used commands with a different byte, so machines that keep a view of `cmd` diverge. */
   constructor(machine: Machine, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
     this.#commands = commands;
@@ -90,7 +90,9 @@ export class Driven {
     this.#filler = "A".charCodeAt(0) + replicaId;
   }
 
-  /** From now on `update` gets another class `Date`, which fills `dateReads` and is ahead of the real time. */
+  /**
+   * During later updates, replaces `Date` with a class that records its uses in `dateReads` and runs `aheadMs` fast.
+   */
   watchDates(aheadMs: number): void {
     this.#clockAheadMs = aheadMs;
   }
@@ -223,7 +225,7 @@ export class Driven {
   }
 }
 
-/** The text of an exception, and the line that has thrown it, unless that is a line of the checks. */
+/** The text of an exception, with the line that threw it, unless that line belongs to the test kit. */
 export function textWithLine(error: unknown): string {
   const frame = stackOf(error).match(/(?<=^ +)at (?!.*\bnode:).*:\d+\)?$/m)?.[0];
   const isOfMachine = frame !== undefined && !/[\\/]machine-(driver|kit|kit-disk)\.[jt]s:/.test(frame);

@@ -41,7 +41,7 @@ export function applyConfigChange(membership: Membership, change: ConfigChange, 
   return { membership: changed(membership, change, index), refusal: undefined };
 }
 
-/** Replaces a config change entry that cannot be decoded. Every replica refuses it alike. */
+/** Replaces a config change entry that cannot be decoded. Every replica refuses it in the same way. */
 const UNREADABLE_CHANGE: ConfigChange = {
   kind: "remove",
   replicaId: 0,

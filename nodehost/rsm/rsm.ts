@@ -1,7 +1,7 @@
 /**
  * The state machine manager of one replica: applies the committed log to the application's machine, keeps the applied
- * membership and client sessions, and orders apply, save and restore. apply.ts handles single entries, jobs.ts excludes
- * jobs from each other, disk-machine.ts handles on-disk machines.
+ * membership and client sessions, and orders apply, save and restore. apply.ts handles single entries, jobs.ts tracks
+ * saves and restores, disk-machine.ts handles on-disk machines.
  *
  * Invariants:
  * - Entries are applied once, in index order, with one update at a time.
@@ -46,7 +46,7 @@ type SaveCall = Parameters<SnapshotStore["create"]>[1];
 /** Empty for the restore at a replica's start, which is neither retried nor throttled. */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
-/** The process lacks descriptors or memory. That says nothing about the data of a machine. */
+/** Errors for a lack of file descriptors or memory. They do not mean that the machine's data is damaged. */
 const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN"];
 
 export class Rsm implements ReplicaStateMachine {
@@ -72,7 +72,8 @@ export class Rsm implements ReplicaStateMachine {
     this.#options = options;
     this.#applier = new Applier(options, (error) => {
       this.noteDamage(error);
-      // Nobody needs the vote of a shard's only voter, and its callers get a clear error from a fenced replica.
+      // Halting keeps the replica's vote for the other voters. A sole voter is fenced instead, so that its callers get
+      // a clear error.
       return this.#hasOtherVoter;
     });
     const { machine: owned, store } = options;
@@ -163,7 +164,7 @@ export class Rsm implements ReplicaStateMachine {
     return voters.size > (voters.has(this.#options.replicaId) ? 1 : 0);
   }
 
-  /** Throws the error of a call of the machine, after it has recorded damage. */
+  /** Rethrows an error of the machine. If the error reports damaged data, records that first. */
   #rethrow(error: unknown): never {
     throw isDamage(error) ? this.noteDamage(error).errorFor(error) : error;
   }
@@ -367,8 +368,8 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Always passes the prepared state to `saveSnapshot`, if need be with a sink that fails: until then the machine keeps
-   * a view of an old state.
+   * Always calls the machine's `saveSnapshot`, if necessary with a sink that fails, because only that call releases the
+   * prepared state.
    */
   async #savePrepared(
     header: SnapshotHeader,
@@ -399,7 +400,9 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  /** Not for a machine of kind memory, whose updates wait for the end of its snapshot. */
+  /**
+   * Yields to other work after each write. Not used for the kind memory, whose updates wait until the snapshot ends.
+   */
   #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
     const { slicer } = this.#options;
     return { write: (bytes) => sink.write(bytes).then(() => slicer?.nextStep(priority)) };

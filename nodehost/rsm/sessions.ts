@@ -33,7 +33,7 @@ import {
 import { hash64 } from "./hash.js";
 import type { Result } from "./state-machine.js";
 
-/** Decision about a session's entry: the machine applies it, its result is known already, or it is refused. */
+/** What happens to an entry of a session: the machine applies it, its result is known already, or it is refused. */
 export type SessionVerdict =
   | { readonly kind: "apply" }
   | { readonly kind: "answered"; readonly result: Result }
@@ -157,7 +157,7 @@ export class SessionTable implements SessionAges {
     if (session === undefined) return;
     session.results.set(entry.seriesId, result === undefined ? undefined : copyOf(result));
     this.#bytes += result?.data?.length ?? 0;
-    // The client does not acknowledge results: treat its oldest one as acknowledged.
+    // A client that never acknowledges results must not use unbounded memory, so treat its oldest one as acknowledged.
     if (session.results.size > this.#limits.resultsMax) this.#respond(session, Math.min(...session.results.keys()));
     this.#evict();
   }
@@ -199,7 +199,9 @@ export class SessionTable implements SessionAges {
     for (const session of sessions.values()) this.#bytes += dataBytes(session);
   }
 
-  /** Equal on two replicas exactly when their replicated tables are equal, including the order of last use. */
+  /**
+   * The hash is equal on two replicas exactly when their replicated tables are equal, including the order of last use.
+   */
   hash(): string {
     return hash64(this.#encode(!this.#limits.resultsMayBeLost));
   }

@@ -1,8 +1,9 @@
 /**
  * Reads a snapshot that comes as one stream (the snapshot file, then its external files) without storing it: to verify
- * it, to look at its payload, or to write it again for another shard.
+ * it, to read its payload, or to write it again for another shard.
  *
- * Invariant: `verify`, `payload` and `copyTo` end without an error only if every checksum that they passed was right.
+ * Invariant: `verify`, `payload` and `copyTo` end without an error only if all checksums of the parts that they read
+ * match.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
@@ -12,7 +13,7 @@ import { SnapshotWriter } from "./snapshot-writer.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
-/** What a copy has in place of the original's header fields and payload. */
+/** The header fields and the payload that `copyTo` writes instead of the original ones. */
 export interface SnapshotChange {
   readonly header: Partial<SnapshotHeader>;
   readonly payload: (original: Chunks) => Chunks;
@@ -42,7 +43,7 @@ export class SnapshotReader {
     this.#parser = new SnapshotParser({ crc32, file, code: "DL_ERR_MALFORMED", onHeader, onSessions });
   }
 
-  /** Reads all of it. */
+  /** Reads the whole snapshot, including its external files. */
   async verify(): Promise<{ readonly header: SnapshotHeader; readonly sizeBytes: number }> {
     try {
       const header = await this.#head();

@@ -268,8 +268,9 @@ class FileSnapshotStore implements SnapshotStore {
   }
 
   /**
-   * Size of a complete snapshot of the same state that exists already, because it was sent twice or its record was not
-   * written. It must not be replaced, because a record may name it. Anything else under that name is removed.
+   * Returns the size of the snapshot at `path`, if a complete one of the same state exists. That happens if it was sent
+   * twice, or if its record was not written. It must not be replaced, because a record in the log may refer to it.
+   * Anything else under that name is removed.
    */
   async #existingSize(path: string, header: SnapshotHeader): Promise<number | undefined> {
     if (!(await this.#files.exists(path))) return undefined;

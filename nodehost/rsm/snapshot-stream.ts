@@ -2,9 +2,9 @@
  * A snapshot that is read while the machine writes it, without a file and with one block of memory. Each write of the
  * machine resolves when the reader requests the next chunk: that is the backpressure.
  *
- * Invariants: the prepared state is always passed to `saveSnapshot`, if need be with a sink that fails, because the
- * machine keeps a view of an old state until then; `close` resolves only afterwards. A reader gets the whole file or an
- * error, never an early end.
+ * Invariants: the prepared state is always passed to `saveSnapshot`, if necessary with a sink that fails, because only
+ * that call releases it; `close` resolves only afterwards. A reader gets the whole file or an error, never an early
+ * end.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";

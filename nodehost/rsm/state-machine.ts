@@ -112,18 +112,19 @@ export interface StateMachine {
   close(): void | Promise<void>;
   /**
    * Hash of the whole state as text; equal on all replicas at an equal applied index. Reports and state checks ask for
-   * it often: update it incrementally, or each call costs a pass over the state. A promise must resolve to the hash of
+   * it often: update it incrementally, or each call has to read the whole state. A promise must resolve to the hash of
    * the state at the time of the call.
    */
   getHash?(): string | Promise<string>;
   /**
-   * Only for machines that run outside of the host's thread: resolves when the machine is gone through no fault of its
-   * own. Its replica is then restarted with a new machine, from snapshot and log.
+   * Only for machines that run outside of the host's thread: resolves when the machine is lost without being the cause,
+   * for example because another machine ended their thread. Its replica is then restarted with a new machine, from
+   * snapshot and log.
    */
   readonly lost?: Promise<void>;
 }
 
-/** A machine in memory that saves snapshots while updates go on. */
+/** A machine in memory that saves snapshots while updates continue. */
 export interface ConcurrentStateMachine {
   /** Returns one result per entry, in order. */
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
@@ -131,11 +132,14 @@ export interface ConcurrentStateMachine {
   lookup(query: unknown): unknown;
   /** Captures the state that `saveSnapshot` will write. Never runs during an update; must be quick. */
   prepareSnapshot(): unknown;
-  /** Writes the prepared state while updates go on. Stops when the signal aborts. */
+  /** Writes the prepared state while updates continue. Stops when the signal aborts. */
   saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal, files: SnapshotFiles): Promise<void>;
   /** Replaces the whole state by the snapshot's. Nothing else runs meanwhile. */
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void>;
-  /** The bytes of a snapshot that it restores in about a millisecond. Default: it gets whole blocks. @internal */
+  /**
+   * The number of snapshot bytes that the machine restores in about a millisecond. Default: it gets whole blocks.
+   * @internal
+   */
   readonly pieceBytes?: number;
   /** @internal */
   readonly partialUpdate?: PartialUpdate;
@@ -201,8 +205,8 @@ export interface OnDiskStateMachine {
   /** True from a start after a crash, until its `CHECK_DATA` has passed. @internal */
   readonly awaitsDataCheck?: boolean;
   /**
-   * Called after `open`, for a machine that is also read without `lookup`. It calls `report` with the error of each read
-   * that meets damage, and throws the returned error instead. @internal
+   * Called after `open`, for a machine that is also read without `lookup`. It calls `report` with the error of each
+   * read that finds damaged data, and throws the returned error instead. @internal
    */
   reportDamageTo?(report: (error: OpError) => OpError): void;
 }

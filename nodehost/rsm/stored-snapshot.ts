@@ -22,7 +22,10 @@ import type { SnapshotFileInfo } from "./state-machine.js";
 
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";
-/** Each read waits for a round of the event loop, so with small reads a busy host could not fill its time slices. */
+/**
+ * Each read takes a turn of the event loop, so small reads would make a restore on a busy host slower than its time
+ * slices allow.
+ */
 const LOAD_BYTES = 1024 * 1024;
 
 export interface StoredPlace {
@@ -90,7 +93,7 @@ export class StoredSnapshot {
     }));
   }
 
-  /** As `stream`, without the first `from` bytes. These are read and checked all the same. */
+  /** As `stream`, without the first `from` bytes. These are still read and checked. */
   async *streamFrom(from: number): AsyncGenerator<Uint8Array> {
     let skip = from;
     for await (const chunk of this.stream()) {
@@ -100,8 +103,8 @@ export class StoredSnapshot {
   }
 
   /**
-   * The stored bytes: the snapshot file, then its external files. Checked while they are read, so damage is not sent
-   * on.
+   * The stored bytes: the snapshot file, then its external files. Checked while they are read, so that damaged data is
+   * not sent to a peer.
    */
   async *stream(): AsyncGenerator<Uint8Array> {
     const listed = await this.#listed();
@@ -170,7 +173,7 @@ export class StoredSnapshot {
 }
 
 /**
- * Checks that a snapshot is of the expected state: shard, index and term. The replica that wrote it does not matter,
+ * Checks that a snapshot has the expected shard, index and term. The replica that wrote it does not matter,
  * nor does the membership in the file: the recorded one counts, and a forced membership change keeps the files.
  */
 export function mustMatch(

@@ -38,7 +38,7 @@ export type Machine =
 export interface RsmSink {
   /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
-  /** As `onResult`, but the client session rejected the entry, so it was not applied. All replicas reject it alike. */
+  /** As `onResult`, but the client session rejected the entry, so it was not applied. Every replica rejects it. */
   onRejected(sequence: number, index: Index, code: SessionRefusal): void;
   /**
    * A config change entry was applied, or refused for the reason `refusal`. `membership` is in force after the entry.
@@ -104,8 +104,8 @@ export class MachineFailure extends Error {
 }
 
 /**
- * The error of calls to a machine whose thread is gone (see `lost` of machines) or whose disk is full. Its replica is
- * started again.
+ * Calls fail with this error if the machine's thread has ended (see `lost` of machines) or its disk is full. The
+ * replica is then restarted.
  */
 export class MachineLost extends OpError {
   constructor() {
@@ -146,13 +146,17 @@ export interface ReplicaStateMachine {
   /** True while a snapshot is saved, sent or restored; false while that still waits for the end of an update. */
   readonly isSnapshotting?: boolean;
   /**
-   * True while an update is in flight that cannot harm another instance of the machine. An on-disk machine would share
-   * its directory with that instance, and a machine in a worker perhaps its blocked thread.
+   * True if an update is in flight, and a new instance of the machine could safely start without waiting for it. That
+   * excludes on-disk machines, whose instances would share a directory, and machines in workers, which might share the
+   * blocked thread.
    */
   readonly isReplaceable?: boolean;
   /** Set once the machine's data was found damaged. */
   readonly damage?: Damage | undefined;
-  /** True if an update has met damage. Nothing is applied or read any more, unless a snapshot replaces the state. */
+  /**
+   * True if an update has found damaged data. Nothing is applied or read any more, unless a snapshot replaces the
+   * state.
+   */
   readonly isHalted?: boolean;
   /** Records damage that a check has found. Absent on a witness. */
   noteDamage?(error: OpError): void;
@@ -186,11 +190,11 @@ export interface ReplicaStateMachine {
   /** On-disk machines: makes everything applied before the call durable in the machine. Others: does nothing. */
   sync(): Promise<void>;
   /**
-   * On-disk machines, and concurrent ones that add no files: streams the state at `applied`, while updates go on.
+   * On-disk machines, and concurrent ones that add no files: streams the state at `applied`, while updates continue.
    * DL_ERR_SYSTEM_BUSY while another stream is open. `isUrgent`: callers wait for the end of the stream.
    */
   streamSnapshot(signal: AbortSignal, isUrgent?: boolean): Promise<SnapshotStream>;
-  /** Resolves when `lookup` of this query will not wait for the disk. Undefined if that is likely already. */
+  /** Resolves when `lookup` of this query will not wait for the disk. Undefined if the data is probably cached. */
   prefetch?(query: unknown): Promise<unknown> | undefined;
   /** True while the data of an on-disk machine waits for its check after a crash. */
   readonly isUnchecked?: boolean;
@@ -213,8 +217,8 @@ export interface ReplicaStateMachine {
 /** Stores the snapshot files of all replicas of a host. */
 export interface SnapshotStore {
   /**
-   * Writes a snapshot of the encoded `sessions` (default: none) and of what `save` writes: temporary directory, sync,
-   * rename. Returns the final meta with directory and size.
+   * Writes a snapshot of the encoded `sessions` (default: none) and of what `save` writes, into a temporary directory
+   * that is then synced and renamed. Returns the final meta with directory and size.
    */
   create(
     header: SnapshotHeader,
@@ -240,11 +244,11 @@ export interface SnapshotStore {
    */
   readFile(meta: SnapshotMeta, from?: number): AsyncIterable<Uint8Array>;
   /**
-   * Stores a received snapshot: temporary directory, every block checked against the header, sync, rename. Returns the
-   * meta as stored here, with its own directory name and size. `meta.sizeBytes` is 0 for a stream of unknown size.
-   * DL_ERR_MALFORMED if the snapshot does not fit the kind of machine of `replica`. If the transfer breaks
-   * (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A later call with the same file of the
-   * same sender calls `goOnAt` with the offset at which the sender must continue.
+   * Writes a received snapshot into a temporary directory, checks every block against the header, then syncs and
+   * renames the directory. Returns the meta as stored here, with its own directory name and size. `meta.sizeBytes` is 0
+   * for a stream of unknown size. DL_ERR_MALFORMED if the snapshot does not fit the kind of machine of `replica`. If
+   * the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A later call with the
+   * same file of the same sender calls `goOnAt` with the offset at which the sender must continue.
    */
   receive(
     replica: { readonly replicaId: ReplicaId; readonly onDisk: boolean },

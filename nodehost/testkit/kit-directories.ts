@@ -9,8 +9,8 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import type { KitDisk } from "../rsm/index.js";
 
 /**
- * Gives `checkStateMachine` a real directory as its `disk`, and creates it if it is missing. Remains of earlier checks
- * in it do no harm.
+ * Gives `checkStateMachine` a real directory as its `disk`, and creates it if it is missing. Files that earlier checks
+ * left in it are harmless.
  */
 export function kitDirectories(directory: string): KitDisk {
   const next = async (): Promise<string> => {

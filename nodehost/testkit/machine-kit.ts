@@ -6,8 +6,8 @@
  * after `prepareSnapshot`, recovery that depends on chunk boundaries, and use of a snapshot's external files after the
  * recovery. machine-kit-disk.ts adds the checks of on-disk machines. States are compared by `getHash`.
  *
- * Invariant: a machine only meets what a host can do to it, so a correct one has no problems. For example, it never
- * recovers from a snapshot that is older than its state.
+ * Invariant: the check only does to a machine what a host can do, so a correct machine has no problems. For example, it
+ * never recovers from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputList } from "../../shared/input/input-bytes.js";
@@ -46,7 +46,7 @@ interface Run {
   readonly hash: string | undefined;
 }
 
-/** After this time, the clock of a machine has another millisecond. */
+/** After this time, `Date.now()` has certainly advanced. */
 const TICK_NS = 2_000_000n;
 /** Ends the wait for a tick under fake timers, which stop the clock. A real clock needs far fewer reads. */
 const TICK_READS_MAX = 250_000;
@@ -143,8 +143,9 @@ class Check {
   }
 
   /**
-   * Looks for a Date of the present that reaches the state or a result. That replaces the class `Date`, which can break a
-   * correct machine. So these two runs are compared only with each other, and differ only in their clocks.
+   * Checks whether the current time, read through `Date`, reaches the state or a result. That replaces the class
+   * `Date`, which can break a correct machine. So these two runs are compared only with each other, and differ only in
+   * their clocks.
    */
   async #dates(): Promise<void> {
     const first = await this.#runWithClock(0);

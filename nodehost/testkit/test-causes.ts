@@ -1,6 +1,6 @@
 /**
- * Gives the errors of `TestObjects` the exception of the application as their `cause`, so that a test shows the line
- * that has thrown. An answer carries only a text, because on a host it passes through the log and the network.
+ * Gives the errors of `TestObjects` the exception of the application as their `cause`, so that a failed test shows the
+ * line that threw. A call's answer carries only a message, because on a host it passes through the log and the network.
  */
 import type { ErrorHandler, ErrorSource } from "../../shared/env/error-tracker.js";
 import { isOpError } from "../../shared/errors.js";
@@ -26,7 +26,7 @@ export class Causes {
     return Object.defineProperty(error, "cause", { value: found.thrown, writable: true, configurable: true });
   }
 
-  /** Drops the exceptions that no call of the test has taken, such as those of the calls of effects. */
+  /** Drops the exceptions that belong to no call of the test, such as those from calls that effects made. */
   clear(): void {
     this.#waiting = [];
   }

@@ -11,7 +11,7 @@ export function keysBothWays(keys: string[], begin: () => Promise<void>): readon
     next: { value: () => generator.next() },
     return: { value: () => generator.return() },
     throw: { value: (error: unknown) => generator.throw(error) },
-    // Each loop begins anew, as it does over an array.
+    // Each loop starts from the first key, as it does over an array.
     [Symbol.asyncIterator]: { value: read },
   });
 }

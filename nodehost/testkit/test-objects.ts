@@ -1,6 +1,6 @@
 /**
  * `import { TestObjects } from "drumline/objects/testing"`: objects in the process of a test, without hosts and disks.
- * Commands go through the same executor, log entries and state machine as on a host, and time is the test's.
+ * Commands go through the same executor, log entries and state machine as on a host, and the test controls the clock.
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -58,7 +58,7 @@ import { pageRoute } from "./test-pages.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
-/** Alarms and messages that write this many entries without a call of the test are taken for an endless loop. */
+/** Alarms and messages that write this many entries without a call of the test count as an endless loop. */
 const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
 
@@ -74,8 +74,8 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
 /**
  * Runs objects in memory for unit tests, with a fake clock and without hosts or disks.
  *
- * A call resolves when the messages that it caused have run, too. So have the effects that wait for nothing, with their
- * `done` or `failed`.
+ * A call resolves only after the messages that it caused have run. The same holds for its effects and their `done` or
+ * `failed` handlers, unless an effect waits for something.
  *
  * It is a {@link FeedClient}, so code that takes the result of `connect` or `open` runs on it too.
  *
@@ -107,7 +107,10 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
-  /** The replica has taken over. Before that it would take an alarm in the past for the cause of a crash, and pause. */
+  /**
+   * Resolves when the replica has taken over as leader. Before that, it would suspect an overdue alarm of having caused
+   * a crash, and pause.
+   */
   readonly #started = nextTurn();
   #nowMs: number;
   #number = 0;
@@ -164,8 +167,8 @@ export class TestObjects extends Administration implements FeedClient {
   }
 
   /**
-   * Alarms, messages, timers and effects that have thrown. They run again when time passes. After them come
-   * the effects that have failed for good and have no `failed`, which are marked with `givenUp`.
+   * Alarms, messages, timers and effects that have thrown. They run again when time passes. The list ends with the
+   * effects that have failed permanently and have no `failed` handler, marked with `givenUp`.
    */
   get failing(): readonly FailingTask[] {
     const { failing, givenUp = [] } = statusOf({ shardId: SHARD, machine: this.#machine, time: () => this.#nowMs });
@@ -181,7 +184,7 @@ export class TestObjects extends Administration implements FeedClient {
     do {
       let nextMs = endMs;
       const timer = { dueMs: this.#machine.data.timers.firstDueMs };
-      // A task that is still due waits for room, and must not stop the time.
+      // A task that is still due is waiting for capacity, and must not keep the clock from advancing.
       for (const { dueMs } of [...this.#machine.tasks.all.values(), ...this.#timeouts, timer])
         if (dueMs > this.#nowMs) nextMs = Math.min(nextMs, dueMs);
       this.#nowMs = Math.max(this.#nowMs, nextMs);
@@ -208,7 +211,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   /**
    * Resolves when no effect runs, and their `done` or `failed` have run. For effects that wait for something real, such
-   * as a local server. The test's time stands still, so it neither times them out nor retries them.
+   * as a local server. The fake clock does not advance meanwhile, so they neither time out nor are retried.
    */
   async finishEffects(): Promise<void> {
     await this.#settled();
@@ -228,7 +231,7 @@ export class TestObjects extends Administration implements FeedClient {
    * Returns the handle of one object, whose calls are made as `caller`. An exception of a command or query is the
    * `cause` of the error with which the call rejects.
    *
-   * In place of the name it takes the options of a client, with `caller` among them. No call runs into `timeoutMs`.
+   * Instead of the caller's name you may pass a client's options, including `caller`. `timeoutMs` never expires.
    */
   object<Definition extends ObjectDefinition>(
     definition: Definition | string,
@@ -399,7 +402,9 @@ export class TestObjects extends Administration implements FeedClient {
     return [await operateWith((call) => this.#operate(call))(SHARD, "status", undefined)];
   }
 
-  /** Serves these objects to pages, as a client's `attach` does. Heartbeats and checks of logins use real time. */
+  /**
+   * Serves these objects to browser clients, as a client's `attach` does. Heartbeats and login checks use real time.
+   */
   attach(server: WebServer, options: AttachOptions): Attachment {
     this.#checkOpen();
     const route = pageRoute(SHARD, {
@@ -412,7 +417,10 @@ export class TestObjects extends Administration implements FeedClient {
     return attachment;
   }
 
-  /** Ends watches and the connections of pages, and makes later calls fail. `advance` and `failing` go on working. */
+  /**
+   * Ends watches and the connections of browser clients, and makes later calls fail. `advance` and `failing` keep
+   * working.
+   */
   close(): void {
     this.#closing.abort();
     for (const attachment of this.#attachments) void attachment.close();

@@ -1,4 +1,4 @@
-/** Connects the pages of `TestObjects.attach` to its replica, with the demands that a host makes of a page's call. */
+/** Connects the browser clients of `TestObjects.attach` to its replica, and checks their calls as a host does. */
 import { follower } from "../../shared/client/objects/data-calls.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";

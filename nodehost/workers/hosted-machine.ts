@@ -1,9 +1,9 @@
 /**
  * One machine in a worker thread, driven by requests of the host.
  *
- * Invariants: an answer contains the results of about `workerAnswerMs`, at least one, so that a long batch does not
- * delay callers and the other machines of the thread. If an entry fails, the results before it are returned first, and
- * the error is returned for the next update.
+ * Invariants: an answer contains the results of about `workerAnswerMs` of work, and at least one result, so that a long
+ * batch does not delay callers and the other machines of the thread. If an entry fails, the results before it are
+ * returned first, and the error is returned for the next update.
  */
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";

@@ -17,8 +17,8 @@ export interface ThreadSetup {
   readonly module: string;
   readonly exportName: string;
   /**
-   * Shared memory, readable after the thread has died. First the number of the machine whose code runs: negative for a
-   * read, 0 for none. Then the number of entries of its batch that it has applied.
+   * Shared memory, readable after the thread has died. Element 0 is the number of the machine whose code is running:
+   * negated during a read, and 0 if none is. Element 1 counts the entries of its batch that it has applied.
    */
   readonly running: Int32Array;
 }

@@ -1,6 +1,6 @@
 /**
  * Threads are limited in number and end with their last machine. If a thread dies, only the machine that caused it
- * fails for good.
+ * fails permanently.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -2,9 +2,9 @@
  * The worker threads of one module, and the machines in them. Each new machine gets a new thread until the maximum is
  * reached, then it joins the thread with the fewest machines.
  *
- * Invariants: a thread ends when its last machine leaves. If a thread dies, the host goes on. The machine whose update
- * was running fails as if it had thrown, so that the same entry does not kill one thread after the other. The other
- * machines are lost, and their replicas start again. If no machine's code was running, all machines with an open
+ * Invariants: a thread ends when its last machine leaves. If a thread dies, the host continues. The machine whose
+ * update was running fails as if it had thrown, so that the same entry does not kill one thread after the other. The
+ * other machines are lost, and their replicas start again. If no machine's code was running, all machines with an open
  * request fail, or all machines if there is none. A lookup that kills the thread fails only its caller.
  */
 import { Worker } from "node:worker_threads";

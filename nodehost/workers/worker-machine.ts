@@ -69,7 +69,7 @@ export function workerMachine(
   return { memory, concurrent, onDisk }[kind];
 }
 
-/** V8's flags hold for all threads of a process, and win over the limits of a worker. */
+/** V8's flags apply to all threads of a process, and override the limits of a worker. */
 function warnIfOverridden(): void {
   if (!/--max[-_]old[-_]space[-_]size/.test(`${process.execArgv} ${process.env["NODE_OPTIONS"]}`)) return;
   const text = "workerMachine ignores heapMiB, because --max-old-space-size sets the heap of every thread";

@@ -3,7 +3,7 @@ import { checkAsChild, type RecordChecker } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, ROW_KEY, readRow, type TableRow } from "./pair-codec.js";
 
-/** The parent names the whole path. */
+/** The name in error messages. The parent process adds the full path. */
 const FILE = "kv-disk";
 
 class PairChecker implements RecordChecker {

@@ -1,5 +1,6 @@
 /**
- * The machine of kv-disk: it answers like kv, keeps synced data, and saves the state of one moment while updates go on.
+ * The machine of kv-disk: it answers like kv, keeps synced data, and saves the state of one moment while updates
+ * continue.
  */
 import assert from "node:assert/strict";
 import { cp, readdir, readFile, writeFile } from "node:fs/promises";

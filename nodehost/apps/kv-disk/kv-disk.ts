@@ -181,7 +181,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 }
 
-/** Taken when the module loads, because an application may also patch the prototype. */
+/** Captured when the module loads, because an application may also patch the prototype. */
 const ORIGINAL_UPDATE = KvDisk.prototype.update;
 
 /** Decoded pairs that are not written yet, with copies of their values. */

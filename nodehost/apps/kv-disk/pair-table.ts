@@ -4,12 +4,12 @@
  * their index, count and hash, and drops them when that is durable. So state and index become durable together, updates
  * do not wait for the disk, and a view of one moment consists of a read transaction and the layers of that moment.
  *
- * Layout, little-endian: key 0x00 = the table's row (u8 version 2, u8 1 while a snapshot is being restored, f64 index,
- * f64 count, u32 and u32 hash, u32 CRC of all that); key 0x01 and the pair's key = u32 and u32 hash of the pair, which
- * is its checksum, then the value.
+ * Layout, little-endian: key 0x00 = the metadata record (u8 version 2, u8 1 while a snapshot is being restored, f64
+ * index, f64 count, u32 and u32 hash, u32 CRC of all that); key 0x01 and the pair's key = u32 and u32 hash of the pair,
+ * which is its checksum, then the value.
  *
- * Invariant: LMDB always contains the state at the index in the table's row, unless that row says that a snapshot is
- * being restored: then its content is incomplete and must be dropped.
+ * Invariant: LMDB always contains the state at the index in the metadata record, unless that record says that a
+ * snapshot is being restored: then its content is incomplete and must be dropped.
  */
 
 import type { Transaction } from "lmdb";
@@ -36,7 +36,7 @@ import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./ta
 /** A layer is flushed at this size at the latest, so that one transaction blocks this thread only briefly. */
 const LAYER_PAIRS_MAX = 1024;
 const LAYER_BYTES_MAX = 512 * 1024;
-/** The heap of a changed pair besides its key and value. */
+/** Heap overhead of a changed pair, besides its key and value. */
 const PAIR_BYTES = 150;
 
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
@@ -116,7 +116,7 @@ export class PairTable implements KvPairs {
     return this.#account.weigh(heapBytes, pageBytes) >= 1;
   }
 
-  /** Resolves when `get` of this key, and of those that were asked for earlier, will not wait for the disk. */
+  /** Resolves when this key and all keys of earlier prefetches are cached, so that `get` will not wait for the disk. */
   prefetch(key: string): Promise<void> | undefined {
     if (key.length > KV_DISK_KEY_BYTES_MAX || this.#layers.some(({ pairs }) => pairs.has(key))) return undefined;
     return this.#prefetcher.fetch(keyOf(key));
@@ -333,7 +333,7 @@ export class TableView {
     this.#newer = state.newer;
   }
 
-  /** Reads ahead of `read`, which iterates `pairs`, and awaits `pass` between its steps. */
+  /** Reads the file ahead while `read` iterates over `pairs`. `read` must await `pass` between its steps. */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
     return withReadAhead(this.#table.file, (pass) => read(() => pass(this.#scanned)));
   }

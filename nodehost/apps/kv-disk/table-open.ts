@@ -13,7 +13,7 @@ import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums }
 /** Bytes that are hashed between two turns of the event loop. */
 const SUM_BYTES = 1024 * 1024;
 
-/** Reading a file up to this size does not delay a start. */
+/** A file up to this size can be read completely without delaying the start noticeably. */
 const SMALL_BYTES = 16 * 1024 * 1024;
 
 /** MDB_PAGE_NOTFOUND and MDB_CORRUPTED. */
@@ -82,7 +82,7 @@ async function checkSums(
   throw corrupt(file, `pairs are missing or changed: ${pairs} are there, ${count} should be`);
 }
 
-/** The error to throw for that of a read. LMDB has errors of its own for damaged pages. */
+/** Converts LMDB's errors for damaged pages to DL_ERR_LOGDB_CORRUPT. Returns other errors unchanged. */
 export function readError(file: string, error: unknown): unknown {
   const code = isError(error) && "code" in error ? error.code : undefined;
   return DAMAGED_PAGES.includes(code) ? corrupt(file, errorText(error)) : error;

@@ -19,7 +19,10 @@ export interface KvPair {
   seenBy: number;
 }
 
-/** What a pair takes of the heap besides its characters: its objects, two strings, and its places in map and order. */
+/**
+ * Heap overhead of a pair besides its characters: its objects, two strings, and its entries in the map and the sorted
+ * keys.
+ */
 const PAIR_BYTES = 190;
 
 export class KvStore {

@@ -1,4 +1,4 @@
-/** The kv machine: effects of commands, hashes, and snapshots of one moment while updates go on. */
+/** The kv machine: effects of commands, hashes, and snapshots of one moment while updates continue. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/kit/fast-check.js";

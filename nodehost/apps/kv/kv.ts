@@ -1,5 +1,5 @@
 /**
- * The app `kv`: a key-value map in memory. Snapshots are saved while updates go on, and need extra memory only for
+ * The app `kv`: a key-value map in memory. Snapshots are saved while updates continue, and need extra memory only for
  * pairs that change meanwhile (kv-store.ts).
  *
  * Invariants: `update` is deterministic and never throws, whatever the command; the state hash is updated with each
@@ -61,7 +61,7 @@ export class KvMachine implements ConcurrentStateMachine {
   }
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
-    // The heap may have no room for the old pairs beside the new ones. Nothing is read until the end.
+    // Drop the old pairs first, because the heap may not hold both states. No read runs until the recovery ends.
     this.#store = new KvStore();
     await readKvSnapshot(this.#store, source, { signal, giveWay: this.#options.giveWay });
   }
@@ -76,7 +76,7 @@ export class KvMachine implements ConcurrentStateMachine {
     return this.#replayBytes;
   }
 
-  /** Replacing a value by one that is no longer counts, too. */
+  /** A command that replaces a value with one of the same or a smaller size also counts as deleting. */
   [ONLY_DELETES](cmd: Uint8Array): boolean {
     const command = decodeKvCommand(cmd);
     if (command === undefined || command.op === "delete") return true;

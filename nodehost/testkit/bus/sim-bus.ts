@@ -156,8 +156,8 @@ export class SimBroker {
 
   /**
    * Ends the subscriptions of this bus and refuses new ones, as NATS does for a user who lacks the permission. The bus
-   * can still publish. It also holds for a later bus of this name. `isDenied` gets the subject of each subscription;
-   * default: all are denied.
+   * can still publish. This also applies to a later bus of the same name. `isDenied` gets the subject of each
+   * subscription; default: all are denied.
    */
   denySubscriptions(name: string, isDenied: (pattern: string) => boolean = () => true): void {
     this.#denied.set(name, isDenied);
@@ -166,7 +166,7 @@ export class SimBroker {
     for (const [sid, pattern] of endpoint.subscriptions) this.#subscribe(endpoint, sid, pattern);
   }
 
-  /** Ends `denySubscriptions`. The bus hears again after its next attempt, within five seconds. */
+  /** Ends `denySubscriptions`. The bus receives messages again after its next attempt, within five seconds. */
   allowSubscriptions(name: string): void {
     this.#denied.delete(name);
   }

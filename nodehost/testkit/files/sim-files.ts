@@ -1,9 +1,9 @@
 /**
  * SimDisk: a disk in memory that can lose everything that is not durable, for the simulator and crash tests.
  *
- * Reads see a write at once. The write is durable when its promise resolves (durable handle), or after `sync`. `crash`
- * keeps any subset of what was not durable: blocks, parts of blocks, sizes, names. Operations in flight at a crash
- * never settle, as in a dead process. `makeDirectory` is durable when it resolves.
+ * Reads see a write immediately. The write is durable when its promise resolves (durable handle), or after `sync`.
+ * `crash` keeps any subset of what was not durable: blocks, parts of blocks, sizes, names. Operations in flight at a
+ * crash never settle, as in a dead process. `makeDirectory` is durable when it resolves.
  */
 import type { Timers } from "../../../shared/env/env.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "../../../shared/files/port.js";
@@ -306,7 +306,7 @@ export class SimDisk implements Files {
     };
   }
 
-  /** `begin` takes effect at once, and returns the function that runs when the operation settles. */
+  /** `begin` takes effect immediately, and returns the function that runs when the operation settles. */
   #run<T>(kind: SimOperationKind, path: string, begin: () => () => T, extraMs = 0): Promise<T> {
     this.#operations += 1;
     const operation = { kind, path, number: this.#operations };

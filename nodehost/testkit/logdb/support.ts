@@ -1,6 +1,6 @@
 /**
- * Helpers of the suite of logs: a seeded random generator, blocks, and a model of the log with random appends that fit
- * it. The model is deliberately naive: one map entry per log entry.
+ * Helpers of the LogDb test suite: a seeded random generator, blocks, and a model of the log with random appends that
+ * fit it. The model is deliberately naive: one map entry per log entry.
  */
 import { BlockBuilder, type EntryBlock, EntryType, entriesOf, sealBlock } from "../../../shared/raft/block.js";
 import { encodeMembership } from "../../../shared/raft/membership-codec.js";
