@@ -89,7 +89,7 @@ test("compressed and plain blocks return the same, each entry once, with any ove
   assert.deepEqual(taken(queue), [1, 2, 3, 4, 5, 6, 7]);
 });
 
-test("returned entries come again before all others, except those that a snapshot covers", () => {
+test("entries that are put back come out before all others, except those that a snapshot covers", () => {
   for (const covered of [0, 1, 3, 4, 5]) {
     const queue = new ApplyQueue(crc32);
     for (const each of [threeAt(1), threeAt(4)]) queue.push(each);

@@ -22,11 +22,11 @@ import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { isDamage } from "./damage.js";
+import { isDiskFullError } from "./disk-full.js";
 import { DiskProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
 import { callReporting } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
-import { saysNoRoom } from "./no-room.js";
 import { copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
 import { SessionTable } from "./sessions.js";
 import { isStateMark, StateChecks } from "./state-checks.js";
@@ -153,7 +153,8 @@ export class Applier {
         if (damage !== undefined) throw this.fail(damage.index, damage.message);
         return "idle";
       }
-      const pending = entry.type === EntryType.Application ? this.#application(entry, deadline) : this.#internal(entry);
+      const pending =
+        entry.type === EntryType.Application ? this.#applyCommand(entry, deadline) : this.#applyInternal(entry);
       if (pending !== undefined) {
         this.#updating = pending;
         return pending;
@@ -163,13 +164,13 @@ export class Applier {
     return "idle";
   }
 
-  #application(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
+  #applyCommand(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
     const prefetch = this.disk && this.#prefetch(entry);
     if (prefetch !== undefined) return prefetch;
-    if (entry.session === undefined) return this.#updateUnlessHeld(entry, deadline);
+    if (entry.session === undefined) return this.#updateUnlessApplied(entry, deadline);
     const verdict = this.sessions.begin(entry.session, entry.index);
-    if (verdict.kind === "apply") return this.#updateUnlessHeld(entry, deadline);
-    if (entry.index === this.disk?.held) throw this.#notOfThisLog(entry.index);
+    if (verdict.kind === "apply") return this.#updateUnlessApplied(entry, deadline);
+    if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
     this.#queue.take();
     this.#advance(entry);
     if (this.#isOwn(entry)) {
@@ -202,7 +203,7 @@ export class Applier {
     return attempt(() => machine.prefetchEntries?.(entries))?.then(end, end);
   }
 
-  #updateUnlessHeld(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
+  #updateUnlessApplied(entry: Entry, deadline: TimeMs): Promise<void> | undefined {
     if (this.disk?.holds(entry.index) !== true) return this.#update(deadline);
     this.#queue.take();
     this.#advance(entry);
@@ -213,7 +214,7 @@ export class Applier {
   /**
    * `open` returned the index of an entry that no machine ever receives, so the machine's state comes from another log.
    */
-  #notOfThisLog(index: Index): MachineFailure {
+  #failForOtherLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
   }
 
@@ -233,7 +234,7 @@ export class Applier {
   #updateOne(machine: StateMachine): Promise<void> | undefined {
     const entry = this.#queue.take();
     const answer = this.#guard(entry.index, () => machine.update(entry));
-    if (isThenable(answer)) return this.#later(entry.index, answer, (result) => this.#finish([entry], [result]));
+    if (isThenable(answer)) return this.#awaitUpdate(entry.index, answer, (result) => this.#finish([entry], [result]));
     this.#finish([entry], [answer]);
     return undefined;
   }
@@ -245,7 +246,7 @@ export class Applier {
     const answer = this.disk === undefined ? this.#guard(first, () => update(entries)) : attempt(() => update(entries));
     if (isThenable(answer)) {
       this.#batchEnd = entries.at(-1)?.index ?? first;
-      return this.#later(first, answer, (results) => this.#finish(entries, results, isPartial));
+      return this.#awaitUpdate(first, answer, (results) => this.#finish(entries, results, isPartial));
     }
     const cost = (now() - started) / (isPartial ? answer.length : entries.length);
     this.#entryCostMs += (cost - this.#entryCostMs) * COST_WEIGHT;
@@ -298,7 +299,7 @@ export class Applier {
     return this.fail(index, failureText(error));
   }
 
-  #later<T>(index: Index, answer: PromiseLike<T>, finish: (value: T) => void): Promise<void> {
+  #awaitUpdate<T>(index: Index, answer: PromiseLike<T>, finish: (value: T) => void): Promise<void> {
     return Promise.resolve(answer).then(
       (value) => {
         this.#updating = undefined;
@@ -306,7 +307,7 @@ export class Applier {
       },
       async (error: unknown) => {
         const cause = error instanceof EntryFailure ? error.reason : error;
-        const isFull = this.disk !== undefined && (await saysNoRoom(cause));
+        const isFull = this.disk !== undefined && (await isDiskFullError(cause));
         this.#updating = undefined;
         if (this.haltsFor(cause)) return;
         this.lacksRoom = isFull;
@@ -349,15 +350,15 @@ export class Applier {
   }
 
   /** No-ops, metadata and config changes. The machine does not see them; at a mark its state is hashed. */
-  #internal(entry: Entry): Promise<void> | undefined {
+  #applyInternal(entry: Entry): Promise<void> | undefined {
     this.#queue.take();
-    if (entry.index === this.disk?.held) throw this.#notOfThisLog(entry.index);
+    if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
     if (entry.type !== EntryType.ConfigChange) {
-      const hashing = isStateMark(entry) ? this.#check(entry.index) : undefined;
-      if (hashing === undefined) this.#passed(entry);
+      const hashing = isStateMark(entry) ? this.#hashAtMark(entry.index) : undefined;
+      if (hashing === undefined) this.#skip(entry);
       return hashing?.then(() => {
         this.#updating = undefined;
-        if (!this.#stopped) this.#passed(entry);
+        if (!this.#stopped) this.#skip(entry);
       });
     }
     this.#advance(entry);
@@ -368,7 +369,7 @@ export class Applier {
   }
 
   /** Advances past an entry without effect. If this replica proposed it as a barrier, reports it as applied. */
-  #passed(entry: Entry): void {
+  #skip(entry: Entry): void {
     this.#advance(entry);
     if (this.#isOwn(entry)) this.#options.sink.onResult(entry.key.sequence, entry.index, { value: entry.index });
   }
@@ -382,7 +383,7 @@ export class Applier {
   }
 
   /** Hashes the state at a mark, unless an on-disk machine is already past it and so has the state of a later index. */
-  #check(index: Index): Promise<void> | undefined {
+  #hashAtMark(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: it would fail on every replica, and stop the shard.
     const unhashed = (error: unknown): void => this.checks.noteFailure(index, failureText(error));

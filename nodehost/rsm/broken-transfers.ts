@@ -29,11 +29,11 @@ export class BrokenTransfers {
    * Hands the partial file over to the caller, if it belongs to the file that `meta` announces and the sender can
    * continue.
    */
-  async take(replica: string, meta: SnapshotMeta, mayGoOn: boolean): Promise<BrokenTransfer | undefined> {
+  async take(replica: string, meta: SnapshotMeta, canResume: boolean): Promise<BrokenTransfer | undefined> {
     const kept = this.#kept.get(replica);
     if (kept === undefined) return undefined;
     this.#kept.delete(replica);
-    if (mayGoOn && isSame(kept.meta, meta)) return kept;
+    if (canResume && isSame(kept.meta, meta)) return kept;
     await this.#files.remove(kept.path);
     return undefined;
   }

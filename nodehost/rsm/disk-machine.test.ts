@@ -58,7 +58,7 @@ function register(index: number): EntryBlock {
   return block(index, [{ cmd: "", session: { clientId: CLIENT, seriesId: SERIES_REGISTER, respondedTo: 0 } }]);
 }
 
-test("P31: machine at 120, snapshot at 100, log 90 to 130: from 121 on, nothing twice", async () => {
+test("P31: a machine that opens at index 120, after a snapshot at 100, gets only the entries from 121 on", async () => {
   const first = await started();
   await apply(first, commands(1, 100));
   const snapshot = await first.rsm.saveSnapshot(NEVER);
@@ -173,7 +173,7 @@ test("a machine whose index is not an entry that machines get is detected when t
   assert.deepEqual(again.machine.given, []);
 });
 
-test("a machine that claims the repeat of a series belongs to another log, too", async () => {
+test("a machine that opens at the index of a session's duplicate entry is refused as belonging to another log", async () => {
   const first = await started();
   await first.machine.persist({ index: 3, applied: ["a"] });
   const again = await reopened(first.disk, undefined, 3);
@@ -189,7 +189,7 @@ test("a failed open fences the replica with the machine's error", async () => {
   assert.throws(() => rig.rsm.run(1), MachineFailure);
 });
 
-test("an open that lacks file descriptors is no damage", async () => {
+test("an open that fails for lack of file descriptors is not reported as damage", async () => {
   const rig = diskRig();
   rig.machine.open = () => Promise.reject(Object.assign(new Error("too many open files"), { code: "EMFILE" }));
   await assert.rejects(rig.rsm.start({ snapshot: undefined, last: 0 }, NEVER), { code: "DL_ERR_STORAGE_FAILED" });

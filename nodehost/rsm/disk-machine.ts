@@ -32,12 +32,13 @@ export class DiskMachine {
    */
   async open(found: FoundState, signal: AbortSignal): Promise<void> {
     const { snapshot, last } = found;
-    const facts = snapshot === undefined ? undefined : await this.#describe(snapshot);
+    const described = snapshot === undefined ? undefined : await this.#describe(snapshot);
     const index = await this.#machine.open(signal);
     const problem = openedProblem(index);
     if (problem !== undefined) throw new OpError("DL_ERR_APP_INVALID", problem);
-    const beside = snapshot === undefined || facts === undefined ? undefined : { ...facts, index: snapshot.index };
-    checkOpened(index, { last, snapshot: beside });
+    const recorded =
+      snapshot === undefined || described === undefined ? undefined : { ...described, index: snapshot.index };
+    checkOpened(index, { last, snapshot: recorded });
     this.#progress.opened(index);
   }
 
@@ -83,8 +84,8 @@ export class DiskMachine {
   }
 
   async #describe(meta: SnapshotMeta): Promise<DiskSnapshot> {
-    const facts = await this.#store.describe(meta);
-    if (facts !== undefined) return facts;
+    const described = await this.#store.describe(meta);
+    if (described !== undefined) return described;
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `snapshot ${meta.index} is not of an on-disk machine`);
   }
 

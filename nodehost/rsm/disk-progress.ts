@@ -13,7 +13,7 @@ import type { Index } from "../../shared/types/ids.js";
 import type { DiskSnapshot } from "./snapshot-format.js";
 
 /** The log and the newest recorded snapshot at the time the machine is opened. */
-export interface FoundBeside {
+export interface LogAtOpen {
   /** Last entry in the log, 0 if the log never had one. */
   readonly last: Index;
   readonly snapshot: (DiskSnapshot & { readonly index: Index }) | undefined;
@@ -71,7 +71,7 @@ export class DiskProgress {
  * and log do not belong together, so neither can be trusted. A machine behind a snapshot with payload passes: it is
  * recovered from that snapshot.
  */
-export function checkOpened(index: Index, found: FoundBeside): void {
+export function checkOpened(index: Index, found: LogAtOpen): void {
   const { last, snapshot } = found;
   if (!Number.isSafeInteger(index) || index < 0) {
     throw new OpError("DL_ERR_MACHINE_AHEAD", `open returned ${String(index)}, expected a log index`);

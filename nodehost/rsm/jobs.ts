@@ -51,10 +51,10 @@ export class Jobs {
   hold(): () => void {
     this.#holds += 1;
     this.#free ??= promiseWithRelease();
-    let out = true;
+    let isHeld = true;
     return () => {
-      if (!out) return;
-      out = false;
+      if (!isHeld) return;
+      isHeld = false;
       this.#holds -= 1;
       if (this.#holds > 0) return;
       this.#free?.release();

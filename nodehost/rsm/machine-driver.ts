@@ -70,7 +70,7 @@ export class SavedFiles implements SnapshotFiles {
   }
 }
 
-export class Driven {
+export class MachineDriver {
   readonly machine: Machine;
   readonly found: string[] = [];
   /** The places where `update` read the current time through `Date`. That is harmless if the time is only logged. */

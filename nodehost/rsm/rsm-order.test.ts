@@ -18,7 +18,7 @@ import {
 import type { SmEntry } from "./state-machine.js";
 import { MachineFailure, MachineLost } from "./types.js";
 
-test("memory: entry by entry within the budget", () => {
+test("memory: entries are applied one by one until the time budget is used up", () => {
   const { rsm, clock, machine } = memoryRig();
   rsm.enqueue(commands(1, 10));
   const update = machine.update.bind(machine);
@@ -58,7 +58,7 @@ test("concurrent: batches shrink to the time budget", () => {
   assert.ok(last >= 1 && last <= 5, `the last batch had ${last} entries, 0.5 ms each, with 2 ms to spend`);
 });
 
-test("a partial update may return results for the first entries and gets the others again; none is an error", async () => {
+test("a partial update may return results for the first entries and gets the others again, but must return one", async () => {
   const { rsm, machine, sink } = concurrentRig();
   const update = machine.update.bind(machine);
   let most = 3;
@@ -97,7 +97,7 @@ test("an application that wraps update gets each entry once, and the partial upd
   await assert.rejects(drain(rsm), /returned \d results for 2 entries/);
 });
 
-test("a lost machine has not failed: nothing more is applied, and no replica is fenced", async () => {
+test("losing a machine stops applying entries, but does not fence the replica", async () => {
   const { rsm, machine } = memoryRig();
   machine.update = () => Promise.reject(new MachineLost());
   rsm.enqueue(commands(1, 3));
@@ -107,7 +107,7 @@ test("a lost machine has not failed: nothing more is applied, and no replica is 
   await rsm.close();
 });
 
-test("barrier: a no-op of this start completes when all earlier entries are applied; others complete nothing", () => {
+test("a barrier completes when all earlier entries are applied, and only on the incarnation that proposed it", () => {
   const { rsm, sink } = memoryRig();
   rsm.enqueue([block(1, [{ cmd: "x" }, { noop: true, key: key(2) }])]);
   assert.equal(rsm.run(100), "idle");
@@ -279,7 +279,7 @@ test("an unreadable block is a failure at its first entry, after all earlier one
   assert.throws(() => rsm.run(100), MachineFailure, "and it stays one");
 });
 
-test("a machine that throws a value other than an Error is described by it", () => {
+test("a thrown value that is not an Error becomes the text of the failure", () => {
   const { rsm, machine } = memoryRig();
   const reason: unknown = "out of paper";
   machine.update = () => {

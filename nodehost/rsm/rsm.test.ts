@@ -62,7 +62,7 @@ for (const kind of ["memory", "concurrent"] as const) {
     assert.equal(rsm.applied, 5);
   });
 
-  test(`${kind}: config changes move the membership with applied, refused ones do not`, () => {
+  test(`${kind}: an accepted config change updates the membership together with the applied index`, () => {
     const { rsm, sink } = make();
     rsm.enqueue([
       block(1, [{ cmd: "a" }, { change: change("addNonVoting", 2, "b") }, { cmd: "c" }]),
@@ -110,7 +110,7 @@ for (const kind of ["memory", "concurrent"] as const) {
     assert.throws(() => rsm.run(100), failed);
   });
 
-  test(`${kind}: an exception of update fences: same hash on two replicas, nothing runs any more`, async () => {
+  test(`${kind}: an exception in update stops the replica, with the same error hash on two replicas`, async () => {
     const failures: MachineFailure[] = [];
     for (const replica of [make(), make()]) {
       const { rsm } = replica;
@@ -132,7 +132,7 @@ for (const kind of ["memory", "concurrent"] as const) {
     assert.match(failures[0]?.message ?? "", /TypeError: boom/);
   });
 
-  test(`${kind}: promises: one update outstanding, run answers the same promise, results follow it`, async () => {
+  test(`${kind}: only one asynchronous update is in flight, and its results are reported when it resolves`, async () => {
     const { rsm, machine, sink } = make();
     const gate = latch();
     machine.gate = gate.wait;

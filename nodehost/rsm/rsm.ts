@@ -19,11 +19,11 @@ import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { Applier } from "./apply.js";
 import { Damage, isDamage } from "./damage.js";
+import { isDiskFullError } from "./disk-full.js";
 import { DiskMachine } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";
 import { type Job, Jobs } from "./jobs.js";
 import { callReporting } from "./machine-errors.js";
-import { saysNoRoom } from "./no-room.js";
 import { copyIfBytes, hashProblem } from "./results.js";
 import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
@@ -61,7 +61,7 @@ export class Rsm implements ReplicaStateMachine {
   #streaming: Job | undefined;
   #restoring = false;
   /** The restore in progress has found the disk full. */
-  #restoreLacksRoom = false;
+  #isRestoreDiskFull = false;
   /** Index of the newest snapshot saved or restored. */
   #snapshotIndex: Index = 0;
   #closing: Promise<void> | undefined;
@@ -110,7 +110,7 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   get lacksRoom(): boolean {
-    return this.#restoreLacksRoom || this.#applier.lacksRoom;
+    return this.#isRestoreDiskFull || this.#applier.lacksRoom;
   }
 
   get isHalted(): boolean {
@@ -139,7 +139,7 @@ export class Rsm implements ReplicaStateMachine {
     try {
       await this.#call("open", () => this.#disk?.open(found, signal), signal);
     } catch (error) {
-      if (await saysNoRoom(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
+      if (await isDiskFullError(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       const what = `the machine cannot be opened: ${errorText(error)}`;
       if (SHORTAGES.includes(systemCode(error))) {
         throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected", cause: error });
@@ -268,7 +268,7 @@ export class Rsm implements ReplicaStateMachine {
         await this.#recover(meta, job.signal, how);
       } finally {
         this.#restoring = false;
-        this.#restoreLacksRoom = false;
+        this.#isRestoreDiskFull = false;
         release();
       }
     });
@@ -277,7 +277,7 @@ export class Rsm implements ReplicaStateMachine {
   hash(): string | undefined {
     const down = this.#closing !== undefined || this.#applier.failure !== undefined;
     if (down || this.#restoring || this.#applier.updating !== undefined) return undefined;
-    if (this.#behindDisk || this.isHalted) return undefined;
+    if (this.#isReplaying || this.isHalted) return undefined;
     const { applied } = this;
     if (this.#lateHash?.index === applied) return this.#lateHash.hash;
     // A caller that polls a busy replica would otherwise pile up passes over the whole state.
@@ -351,7 +351,7 @@ export class Rsm implements ReplicaStateMachine {
           this.#call("saveSnapshot", () => owned.machine.saveSnapshot(sink, job.signal, files), job.signal);
         stored = await store.create(header, save, job.signal, sessions);
       } else if (owned.kind === "onDisk") {
-        const disk = this.#diskFacts(true);
+        const disk = this.#diskSnapshot(true);
         release();
         await this.#syncDisk();
         stored = await store.create({ ...header, disk }, async () => {}, job.signal, sessions);
@@ -413,7 +413,7 @@ export class Rsm implements ReplicaStateMachine {
       await this.#disk?.sync();
     } catch (error) {
       // A full disk may have space again later. After any other error the machine's durable state is unknown.
-      if (await saysNoRoom(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
+      if (await isDiskFullError(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       if (error instanceof MachineLost || this.#applier.haltsFor(error)) throw error;
       this.#options.sink.onMachineError?.("sync", error);
       throw this.#applier.fail(this.applied, `the machine cannot be synced: ${errorText(error)}`);
@@ -441,8 +441,8 @@ export class Rsm implements ReplicaStateMachine {
       if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
       signal.throwIfAborted();
       // The machine's state is ahead of the applied membership and sessions, so they would not match in a snapshot.
-      if (this.#behindDisk) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
-      const header = { ...this.#newHeader(), disk: this.#diskFacts(false) };
+      if (this.#isReplaying) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
+      const header = { ...this.#newHeader(), disk: this.#diskSnapshot(false) };
       const sessions = this.#applier.sessions.encode();
       const { crc32 } = this.#options;
       const saveSnapshot: Streamed["saveSnapshot"] = async (state, sink, aborted) => {
@@ -459,7 +459,7 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  get #behindDisk(): boolean {
+  get #isReplaying(): boolean {
     return this.applied < this.held;
   }
 
@@ -469,7 +469,7 @@ export class Rsm implements ReplicaStateMachine {
     return { ...place, membership: this.membership, compression: this.#options.snapshotCompression };
   }
 
-  #diskFacts(shrunk: boolean): DiskSnapshot | undefined {
+  #diskSnapshot(shrunk: boolean): DiskSnapshot | undefined {
     const { disk } = this.#applier;
     return disk === undefined ? undefined : { machineIndex: disk.checkpointIndex(this.applied), shrunk };
   }
@@ -481,13 +481,13 @@ export class Rsm implements ReplicaStateMachine {
         await this.#recoverOnce(meta, signal, pace);
         break;
       } catch (error) {
-        if (wait === undefined || !(await saysNoRoom(error))) {
+        if (wait === undefined || !(await isDiskFullError(error))) {
           if (!isOpError(error) && !signal.aborted) this.#options.sink.onMachineError?.("recoverFromSnapshot", error);
           // The state may be a mix of the old and the new one: this replica must not continue.
           const failure = this.#applier.fail(meta.index, `snapshot cannot be restored: ${errorText(error)}`);
           throw isOpError(error) ? error : failure;
         }
-        this.#restoreLacksRoom = true;
+        this.#isRestoreDiskFull = true;
         await wait(DISK_FULL_RETRY_MS);
       }
     }

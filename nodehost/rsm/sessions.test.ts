@@ -108,7 +108,7 @@ test("results are kept until they are confirmed, also for a client that confirms
   assert.equal(rig.propose(at(A, 4, 1)), "answered 3");
 });
 
-test("a client that never confirms loses its oldest results, and is never applied twice", () => {
+test("a client that never confirms loses its oldest results, but no command is applied twice", () => {
   const rig = new Rig({ resultsMax: 2 });
   rig.register(A);
   for (const series of [2, 3, 4]) rig.propose(at(A, series, 1));
@@ -144,7 +144,7 @@ test("the least recently used session is evicted; repeats, refusals and registra
   assert.deepEqual(rig.clients(), [C, A, "00000000000000dd"]);
 });
 
-test("registering again returns the same and keeps the results", () => {
+test("registering again returns the same value and keeps the results", () => {
   const rig = new Rig();
   assert.equal(rig.register(A), "answered 1");
   rig.propose(at(A, 2));

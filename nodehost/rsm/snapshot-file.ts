@@ -41,9 +41,9 @@ export class SnapshotFile {
     if (bytes.length === 0) return;
     await this.#handle.write(bytes, this.#sizeBytes);
     this.#sizeBytes += bytes.length;
-    if (this.#sizeBytes - this.#syncedBytes >= SYNC_EVERY_BYTES) this.#syncBeside();
+    if (this.#sizeBytes - this.#syncedBytes >= SYNC_EVERY_BYTES) this.#syncInBackground();
     while (this.#sizeBytes - this.#syncedBytes >= UNSYNCED_BYTES_MAX) {
-      this.#syncBeside();
+      this.#syncInBackground();
       await this.#syncing;
       this.#check();
     }
@@ -76,7 +76,7 @@ export class SnapshotFile {
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
-  #syncBeside(): void {
+  #syncInBackground(): void {
     if (this.#syncing !== undefined || this.#failure !== undefined) return;
     const upTo = this.#sizeBytes;
     this.#syncing = this.#handle.sync().then(

@@ -107,7 +107,7 @@ test("files are copied next to the snapshot, listed by id, sent and received", a
   assert.deepEqual(await disk.list("/snapshots"), ["7-1", "7-1000000", "7-65537"]);
 });
 
-test("a snapshot without files has the older form", async () => {
+test("a snapshot without files uses the older format version", async () => {
   const disk = new SimDisk();
   const { store, meta } = await saved(disk, async () => {});
   assert.equal(await versionOf(disk, meta), 1);
@@ -180,18 +180,18 @@ test("an interrupted transfer resumes, but only with the same file of the same s
     stream.length,
   ]) {
     let asked = -1;
-    const goOnAt = (offset: number): void => {
+    const resumeAt = (offset: number): void => {
       asked = offset;
     };
     const half = Math.floor(at / 2);
-    await assert.rejects(store.receive(replica, meta, broken(0, half), goOnAt), lost);
+    await assert.rejects(store.receive(replica, meta, broken(0, half), resumeAt), lost);
     assert.equal(asked, -1, "nothing to go on with");
-    await assert.rejects(store.receive(replica, meta, broken(half, at), goOnAt), lost);
+    await assert.rejects(store.receive(replica, meta, broken(half, at), resumeAt), lost);
     assert.equal(asked, half === 0 ? -1 : half);
     async function* rest(): AsyncGenerator<Uint8Array> {
       yield* store.readFile(meta, at);
     }
-    const landed = await store.receive(replica, meta, rest(), goOnAt);
+    const landed = await store.receive(replica, meta, rest(), resumeAt);
     assert.equal(asked, at, `broke at ${at}`);
     assert.deepEqual(await contents(disk, await store.files(landed)), EXPECTED);
     assert.equal(await textOf(store.load(landed)), STATE);
@@ -207,14 +207,14 @@ test("an interrupted transfer resumes, but only with the same file of the same s
   const never = (): void => assert.fail("went on");
   // With another sender, another snapshot, or a sender that cannot resume, the transfer starts over and the partial
   // file is removed.
-  for (const [other, mayGoOn] of [
+  for (const [other, canResume] of [
     [{ ...meta, replicaId: 2 }, true],
     [{ ...meta, sizeBytes: meta.sizeBytes + 1 }, true],
     [meta, false],
   ] as const) {
     await breakAt(100_000);
     assert.equal((await left()).length, 1);
-    const again = store.receive(replica, other, inChunks(stream, 65_536), mayGoOn ? never : undefined);
+    const again = store.receive(replica, other, inChunks(stream, 65_536), canResume ? never : undefined);
     if (other.sizeBytes === meta.sizeBytes) await again;
     else await assert.rejects(again, hasCode("DL_ERR_MALFORMED"));
     assert.ok((await left()).every((name) => name === meta.directory));

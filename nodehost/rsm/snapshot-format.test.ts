@@ -241,7 +241,7 @@ test("golden bytes of version 3", async () => {
   assert.throws(() => decodeSnapshotHeader(ahead, crc32), /index 258 is behind its state machine's index 259/);
 });
 
-test("a later version is refused as such, not as damage", () => {
+test("a newer format version fails with a version error, not as damage", () => {
   const bytes = encodeSnapshotHeader(HEADER, new Uint8Array(0), crc32);
   assert.deepEqual(decodeSnapshotHeader(bytes, crc32).header, HEADER);
   bytes[8] = 5;

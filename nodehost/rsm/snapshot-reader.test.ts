@@ -54,7 +54,7 @@ function readerOf(bytes: Uint8Array, size: number): SnapshotReader {
 
 const anySize = fc.integer({ min: 1, max: 600 });
 
-test("a copy is what a replica of the other shard would have written, with sessions and external files", async () => {
+test("copyTo writes what a replica of the other shard would have written, with sessions and external files", async () => {
   const property = fc.asyncProperty(anySnapshot, anySize, async (snapshot, size) => {
     const reader = readerOf(await bytesOf(snapshot, 7), size);
     const copy = await collect((output) => reader.copyTo(output, { header: { shardId: 8 }, payload: (same) => same }));

@@ -14,10 +14,10 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { BrokenTransfers } from "./broken-transfers.js";
+import { IncomingSnapshot } from "./incoming-snapshot.js";
 import { readChunks, SnapshotFile } from "./snapshot-file.js";
 import { checkExternalFiles, FileCollector, totalBytes } from "./snapshot-files.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
-import { SnapshotLanding } from "./snapshot-landing.js";
 import { SnapshotParser } from "./snapshot-parser.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink, SnapshotSource } from "./state-machine.js";
@@ -47,7 +47,7 @@ export function snapshotDirectoryName(index: Index): string {
   return `snapshot-${index.toString(16).padStart(16, "0")}`;
 }
 
-interface LandingPlace {
+interface WriteTarget {
   readonly header: SnapshotHeader;
   readonly suffix: string;
   /** Directory with the partial file of an earlier transfer; default: a new directory. */
@@ -77,26 +77,30 @@ class FileSnapshotStore implements SnapshotStore {
     signal: AbortSignal,
     sessions?: Uint8Array,
   ): Promise<SnapshotMeta> {
-    const sizeBytes = await this.#land(header.replicaId, { header, suffix: "generating" }, async (directory) => {
-      const collector = new FileCollector(this.#files, directory, this.#crc32);
-      const file = await SnapshotFile.create(this.#files, `${directory}/${FILE_NAME}`);
-      try {
-        const writer = new SnapshotWriter(this.#crc32, (bytes) => {
+    const sizeBytes = await this.#writeAtomically(
+      header.replicaId,
+      { header, suffix: "generating" },
+      async (directory) => {
+        const collector = new FileCollector(this.#files, directory, this.#crc32);
+        const file = await SnapshotFile.create(this.#files, `${directory}/${FILE_NAME}`);
+        try {
+          const writer = new SnapshotWriter(this.#crc32, (bytes) => {
+            signal.throwIfAborted();
+            return file.append(bytes);
+          });
+          await writer.begin(header, sessions);
+          await save(writer, collector);
+          const listed = collector.list();
+          const newHeader = await writer.finish(listed);
           signal.throwIfAborted();
-          return file.append(bytes);
-        });
-        await writer.begin(header, sessions);
-        await save(writer, collector);
-        const listed = collector.list();
-        const newHeader = await writer.finish(listed);
-        signal.throwIfAborted();
-        if (newHeader !== undefined) await file.replaceStart(newHeader);
-        await file.sync();
-        return file.sizeBytes + totalBytes(listed);
-      } finally {
-        await file.close();
-      }
-    });
+          if (newHeader !== undefined) await file.replaceStart(newHeader);
+          await file.sync();
+          return file.sizeBytes + totalBytes(listed);
+        } finally {
+          await file.close();
+        }
+      },
+    );
     const { shardId, replicaId, index, term, membership } = header;
     return { shardId, replicaId, index, term, membership, sizeBytes, directory: snapshotDirectoryName(index) };
   }
@@ -105,7 +109,7 @@ class FileSnapshotStore implements SnapshotStore {
     replica: { readonly replicaId: ReplicaId; readonly onDisk: boolean },
     meta: SnapshotMeta,
     chunks: AsyncIterable<Uint8Array>,
-    goOnAt?: (offset: number) => void,
+    resumeAt?: (offset: number) => void,
   ): Promise<SnapshotMeta> {
     const { shardId, index } = meta;
     const { replicaId, onDisk } = replica;
@@ -118,34 +122,34 @@ class FileSnapshotStore implements SnapshotStore {
       throw new OpError(code, `${name} is not of ${onDisk ? "an on-disk machine" : "a machine in memory"}`);
     };
     const key = replicaDirectoryName(shardId, replicaId);
-    const broken = await this.#broken.take(key, meta, goOnAt !== undefined);
+    const broken = await this.#broken.take(key, meta, resumeAt !== undefined);
     let bytes = 0;
     const keeps = (path: string, error: unknown): boolean => this.#broken.keep(key, { meta, path, bytes }, error);
     const what = { header: meta, suffix: "receiving", path: broken?.path, keeps };
-    const sizeBytes = await this.#land(replicaId, what, async (directory) => {
+    const sizeBytes = await this.#writeAtomically(replicaId, what, async (directory) => {
       const parser = new SnapshotParser({ crc32: this.#crc32, file: name, code, onHeader });
       const common = { files: this.#files, directory, fileName: FILE_NAME, crc32: this.#crc32 };
-      const landing = await SnapshotLanding.open({ ...common, parser, name });
+      const incoming = await IncomingSnapshot.open({ ...common, parser, name });
       try {
         if (broken !== undefined) {
-          await landing.replay(broken.bytes);
-          goOnAt?.(broken.bytes);
+          await incoming.replay(broken.bytes);
+          resumeAt?.(broken.bytes);
         }
         for await (const chunk of chunks) {
-          if (landing.sizeBytes + chunk.length > sizeMax) {
+          if (incoming.sizeBytes + chunk.length > sizeMax) {
             throw new OpError(code, `${name} is longer than the ${meta.sizeBytes} bytes announced`);
           }
-          await landing.append(chunk);
+          await incoming.append(chunk);
         }
-        await landing.finish();
+        await incoming.finish();
       } finally {
-        bytes = landing.sizeBytes;
-        await landing.close();
+        bytes = incoming.sizeBytes;
+        await incoming.close();
       }
-      if (landing.sizeBytes !== meta.sizeBytes && sizeMax === meta.sizeBytes) {
-        throw new OpError(code, `${name} has ${landing.sizeBytes} bytes, announced were ${meta.sizeBytes}`);
+      if (incoming.sizeBytes !== meta.sizeBytes && sizeMax === meta.sizeBytes) {
+        throw new OpError(code, `${name} has ${incoming.sizeBytes} bytes, announced were ${meta.sizeBytes}`);
       }
-      return landing.sizeBytes;
+      return incoming.sizeBytes;
     });
     // From here on the snapshot belongs to this replica: `load` finds its directory by `replicaId`.
     return { ...meta, replicaId, sizeBytes, directory: snapshotDirectoryName(index) };
@@ -240,7 +244,11 @@ class FileSnapshotStore implements SnapshotStore {
    * Creates a temporary directory, lets `fill` write and sync the content, renames the directory and syncs its parent.
    * Returns the total size from `fill`.
    */
-  async #land(replicaId: ReplicaId, what: LandingPlace, fill: (directory: string) => Promise<number>): Promise<number> {
+  async #writeAtomically(
+    replicaId: ReplicaId,
+    what: WriteTarget,
+    fill: (directory: string) => Promise<number>,
+  ): Promise<number> {
     const { header, suffix } = what;
     const directory = this.#replicaPath(header.shardId, replicaId);
     const name = snapshotDirectoryName(header.index);
@@ -296,17 +304,17 @@ class FileSnapshotStore implements SnapshotStore {
   }
 
   async #discard(directory: string, name: string): Promise<void> {
-    const doomed = `${directory}/${name}.removing-${this.#nextAttempt()}`;
-    await this.#files.remove(doomed);
+    const renamed = `${directory}/${name}.removing-${this.#nextAttempt()}`;
+    await this.#files.remove(renamed);
     try {
-      await this.#files.rename(`${directory}/${name}`, doomed);
+      await this.#files.rename(`${directory}/${name}`, renamed);
     } catch (error) {
       // ENOENT: a concurrent call has already renamed the directory and will remove it.
       if (systemCode(error) !== "ENOENT") throw error;
       return;
     }
     await this.#files.syncDirectory(directory);
-    await this.#files.remove(doomed);
+    await this.#files.remove(renamed);
   }
 
   #stored(meta: SnapshotMeta): StoredSnapshot {

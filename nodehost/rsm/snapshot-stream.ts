@@ -57,7 +57,7 @@ export class MachineStream implements SnapshotStream {
   readonly #cancel = new AbortController();
   /** Resolves when the machine has released the prepared state, after `chunks` was read to its end or closed. */
   readonly closed: Promise<void>;
-  #letGo: () => void = () => {};
+  #resolveClosed: () => void = () => {};
   #saving: Promise<void> | undefined;
   /** The written bytes that are not read yet, or are being read. */
   #offer: Offer | undefined;
@@ -71,7 +71,7 @@ export class MachineStream implements SnapshotStream {
     const { shardId, replicaId, index, term, membership } = source.header;
     this.meta = { shardId, replicaId, index, term, membership, sizeBytes: 0, directory: "" };
     this.closed = new Promise((resolve) => {
-      this.#letGo = resolve;
+      this.#resolveClosed = resolve;
     });
     const next = (): Promise<IteratorResult<Uint8Array>> => this.#next();
     const stop = async (): Promise<IteratorResult<Uint8Array>> => {
@@ -101,7 +101,7 @@ export class MachineStream implements SnapshotStream {
     return new Promise((resolve, reject) => {
       this.#reader = { resolve, reject };
       this.#saving ??= this.#save();
-      this.#meet();
+      this.#serveReader();
     });
   }
 
@@ -120,20 +120,20 @@ export class MachineStream implements SnapshotStream {
       this.#failure = { error: this.#cancel.signal.aborted ? this.#cancel.signal.reason : error };
       if (!saved) await machine.saveSnapshot(prepared, writer, this.#cancel.signal).catch(() => {});
     }
-    this.#letGo();
-    this.#meet();
+    this.#resolveClosed();
+    this.#serveReader();
   }
 
   #write(bytes: Uint8Array): Promise<void> {
     if (this.#cancel.signal.aborted) return Promise.reject(this.#cancel.signal.reason);
     return new Promise((taken, refuse) => {
       this.#offer = { bytes, taken, refuse };
-      this.#meet();
+      this.#serveReader();
     });
   }
 
   /** Gives written bytes, the error or the end to a waiting reader. */
-  #meet(): void {
+  #serveReader(): void {
     const reader = this.#reader;
     if (reader === undefined) return;
     if (this.#offer !== undefined) {

@@ -13,7 +13,7 @@ function mark(index: number): EntryBlock {
   return sealBlock(builder.finish(), { shardId: SHARD, firstIndex: index, term: 1 });
 }
 
-test("the hash is that of the mark's index, whatever was applied since", async () => {
+test("the hash of a mark describes the state at its index, whatever was applied since", async () => {
   const { rsm } = memoryRig();
   rsm.enqueue(commands(1, 3));
   await drain(rsm);

@@ -248,13 +248,13 @@ export interface SnapshotStore {
    * renames the directory. Returns the meta as stored here, with its own directory name and size. `meta.sizeBytes` is 0
    * for a stream of unknown size. DL_ERR_MALFORMED if the snapshot does not fit the kind of machine of `replica`. If
    * the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A later call with the
-   * same file of the same sender calls `goOnAt` with the offset at which the sender must continue.
+   * same file of the same sender calls `resumeAt` with the offset at which the sender must continue.
    */
   receive(
     replica: { readonly replicaId: ReplicaId; readonly onDisk: boolean },
     meta: SnapshotMeta,
     chunks: AsyncIterable<Uint8Array>,
-    goOnAt?: (offset: number) => void,
+    resumeAt?: (offset: number) => void,
   ): Promise<SnapshotMeta>;
   /** Removes old snapshots of the replica. Keeps the newest `keep` up to `newest.index`, and always `newest` itself. */
   prune(shardId: ShardId, replicaId: ReplicaId, newest: SnapshotMeta, keep: number): Promise<void>;

@@ -5,7 +5,7 @@
  * Each state found is compared with that of a machine that applied the same entries one by one, then the remaining
  * commands are applied: results and hash must be equal.
  */
-import { type Driven, type KitDisk, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
+import { type KitDisk, type MachineDriver, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
 
 export interface DiskCheckParts {
@@ -15,7 +15,7 @@ export interface DiskCheckParts {
   readonly open: (
     place: MachinePlace,
     indexes: readonly [number, number],
-  ) => Promise<{ readonly machine: Driven; readonly index: number }>;
+  ) => Promise<{ readonly machine: MachineDriver; readonly index: number }>;
   readonly report: (check: "restart" | "crash", message: string) => void;
 }
 
@@ -54,7 +54,7 @@ export class DiskCheck {
         await machine.apply(0, half, 2);
         if (synced) await machine.sync();
         await machine.close();
-        await this.#goOn("restart", { where, place, range: [synced ? half : 0, half] });
+        await this.#reopenAndContinue("restart", { where, place, range: [synced ? half : 0, half] });
       });
     }
   }
@@ -71,13 +71,13 @@ export class DiskCheck {
       await machine.apply(at, to, size);
       at = to;
       await this.#guard("crash", `crash at ${at}, synced at ${synced}`, async (where) => {
-        await this.#goOn("crash", { where, place: await disk.crash(place), range: [synced, at] });
+        await this.#reopenAndContinue("crash", { where, place: await disk.crash(place), range: [synced, at] });
       });
       if (size < 3) continue;
       await machine.sync();
       synced = at;
       await this.#guard("crash", `crash after sync at ${at}`, async (where) => {
-        await this.#goOn("crash", { where, place: await disk.crash(place), range: [at, at] });
+        await this.#reopenAndContinue("crash", { where, place: await disk.crash(place), range: [at, at] });
       });
     }
     await machine.close();
@@ -102,7 +102,7 @@ export class DiskCheck {
     const done = await disk.crash(place);
     await machine.close();
     await this.#guard("crash", "crash after recovery and sync", async (where) => {
-      await this.#goOn("crash", { where, place: done, range: [half, half] });
+      await this.#reopenAndContinue("crash", { where, place: done, range: [half, half] });
     });
     await this.#guard("crash", "crash after recovery, before sync", async (where) => {
       const again = await open(image, [0, half]);
@@ -120,7 +120,7 @@ export class DiskCheck {
    * Opens the machine at `place`, compares its state with the expected one at its index, and applies the remaining
    * commands.
    */
-  async #goOn(
+  async #reopenAndContinue(
     check: CheckName,
     found: { readonly where: string; readonly place: MachinePlace; readonly range: readonly [number, number] },
   ): Promise<void> {
@@ -141,7 +141,7 @@ export class DiskCheck {
   async #compare(
     check: CheckName,
     where: string,
-    found: { readonly machine: Driven; readonly at: number },
+    found: { readonly machine: MachineDriver; readonly at: number },
   ): Promise<void> {
     const hash = await found.machine.hash();
     const expected = this.#hashes[found.at];

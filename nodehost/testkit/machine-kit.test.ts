@@ -67,7 +67,7 @@ test("finds randomness and the clock", async () => {
   );
 });
 
-test("a Date of the present is a problem if it reaches the state, and otherwise a warning", async (t) => {
+test("reading the current time through Date is a problem if it reaches the state, and otherwise a warning", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   const reading = (read: (applied: string[]) => unknown) =>
     memory(

@@ -16,8 +16,8 @@ import { checkMachine, createMachine } from "../rsm/create-machine.js";
 import {
   concat,
   copyOfWritten,
-  Driven,
   type KitDisk,
+  MachineDriver,
   NEVER,
   type Saved,
   SavedFiles,
@@ -117,9 +117,9 @@ class Check {
     if (reference.hasFailed) return await reference.close();
     const end = await this.#moment(reference, this.#commands.length);
     const run = { results, hash: end.hash };
-    this.#warnIfBlind([emptyHash, middle.hash, end.hash]);
-    await this.#twin(run, emptyHash);
-    await this.#dates();
+    this.#warnIfHashIsConstant([emptyHash, middle.hash, end.hash]);
+    await this.#checkSecondReplica(run, emptyHash);
+    await this.#checkDates();
     // A recovery into the state of the snapshot itself would pass even if it did nothing.
     const few = Math.max(0, Math.min(3, half - 1));
     for (const chunkBytes of [1, 7]) await this.#recovered(middle, { after: few, chunkBytes }, run);
@@ -130,12 +130,12 @@ class Check {
     if (this.#app.kind === "onDisk") await this.#onDisk();
   }
 
-  async #moment(reference: Driven, at: number): Promise<Moment> {
+  async #moment(reference: MachineDriver, at: number): Promise<Moment> {
     const hash = await reference.hash();
     return { at, hash, saved: await this.#try("snapshot", () => reference.save(new SavedFiles(this.#disk))) };
   }
 
-  #warnIfBlind(hashes: readonly (string | undefined)[]): void {
+  #warnIfHashIsConstant(hashes: readonly (string | undefined)[]): void {
     if (new Set(hashes).size > 1) return;
     const why = hashes[0] === undefined ? "its machine has no getHash" : "the commands do not change its getHash";
     const text = `checkStateMachine cannot tell whether a snapshot of app "${this.#app.name}" loses state, because ${why}`;
@@ -147,7 +147,7 @@ class Check {
    * `Date`, which can break a correct machine. So these two runs are compared only with each other, and differ only in
    * their clocks.
    */
-  async #dates(): Promise<void> {
+  async #checkDates(): Promise<void> {
     const first = await this.#runWithClock(0);
     if (first === undefined || first.reads.size === 0) return;
     const second = await this.#runWithClock(CLOCK_STEP_MS);
@@ -183,7 +183,7 @@ class Check {
   }
 
   /** A second replica, with other batches at another time, must return the same results and hash. */
-  async #twin({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
+  async #checkSecondReplica({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
     // No timer, because the caller's test may have replaced the timers.
     const endNs = process.hrtime.bigint() + TICK_NS;
     for (let reads = 0; reads < TICK_READS_MAX && process.hrtime.bigint() < endNs; reads++);
@@ -263,7 +263,7 @@ class Check {
     await reader.close();
   }
 
-  async #replica(check: MachineProblem["check"], replicaId: number): Promise<Driven | undefined> {
+  async #replica(check: MachineProblem["check"], replicaId: number): Promise<MachineDriver | undefined> {
     return this.#try(check, async () => {
       const driven = await this.#machine(replicaId, await this.#disk.place());
       await openAt(driven, [0, 0]);
@@ -271,7 +271,7 @@ class Check {
     });
   }
 
-  async #machine(replicaId: number, place: MachinePlace): Promise<Driven> {
+  async #machine(replicaId: number, place: MachinePlace): Promise<MachineDriver> {
     const { name, kind } = this.#app;
     if (!KINDS.includes(kind)) throw new Error(`app "${name}" has kind ${kind}, expected one of ${KINDS.join(", ")}`);
     const made = await createMachine(this.#app, { shardId: 1, replicaId }, place);
@@ -280,7 +280,7 @@ class Check {
     if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
     this.#hasWarned = true;
-    return new Driven(made, this.#commands, replicaId);
+    return new MachineDriver(made, this.#commands, replicaId);
   }
 
   #same(check: MachineProblem["check"], found: readonly string[], expected: readonly string[]): void {
@@ -305,7 +305,10 @@ class Check {
 /**
  * Opens an on-disk machine and returns its index; throws unless that is in [from, to]. Returns 0 for other machines.
  */
-async function openAt({ machine: { kind, machine } }: Driven, [from, to]: readonly [number, number]): Promise<number> {
+async function openAt(
+  { machine: { kind, machine } }: MachineDriver,
+  [from, to]: readonly [number, number],
+): Promise<number> {
   if (kind !== "onDisk") return 0;
   const index = await machine.open(NEVER);
   const problem = openedProblem(index);

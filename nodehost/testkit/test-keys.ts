@@ -1,7 +1,7 @@
 /** The result of `TestObjects.keys`: tests read it as an array, and code that was written for a client as a generator. */
 
 /** `begin` runs before the generator's first key. Its methods are not enumerable, so the array still equals a plain one. */
-export function keysBothWays(keys: string[], begin: () => Promise<void>): readonly string[] {
+export function keysAsArrayAndGenerator(keys: string[], begin: () => Promise<void>): readonly string[] {
   async function* read(): AsyncGenerator<string, void> {
     await begin();
     yield* keys.values();

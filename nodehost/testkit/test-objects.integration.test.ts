@@ -24,7 +24,7 @@ test("a time that is not a number is refused, and leaves the clock as it was", a
   assert.equal(objects.now, 1_000);
 });
 
-test("a definition outside of an array is refused by name, and an iterator of definitions is not", () => {
+test("a single definition instead of an array is refused, but an iterator of definitions is accepted", () => {
   const One = defineObject("one", { initial: () => ({}), commands: {} });
   assert.throws(() => new TestObjects(One as never), { code: "DL_ERR_INVALID_ARGUMENT", message: /needs an array/ });
   const iterator = { map: (each: (definition: unknown) => unknown) => [One].map(each).values() };

@@ -53,7 +53,7 @@ import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 import { Causes } from "./test-causes.js";
-import { keysBothWays } from "./test-keys.js";
+import { keysAsArrayAndGenerator } from "./test-keys.js";
 import { pageRoute } from "./test-pages.js";
 
 const SHARD = 1;
@@ -311,7 +311,7 @@ export class TestObjects extends Administration implements FeedClient {
     const type = nameOf(definition);
     const hasExpired = this.#replica.reads.leftOut("keys", type);
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
-    return keysBothWays(keys, async () => {
+    return keysAsArrayAndGenerator(keys, async () => {
       await this.#ready(options?.signal);
       try {
         this.#replica.admission.admitListing(type, undefined);

@@ -9,7 +9,7 @@ import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { copyResult, type Machine, type Result, resultsProblem, type SmEntry } from "../rsm/index.js";
-import { type Answer, BadAnswer, compact, type MachineRequest } from "./protocol.js";
+import { type Answer, copyIfView, InvalidResultError, type MachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
 import { type AskHost, ThreadSink, threadSource } from "./thread-streams.js";
 
@@ -46,7 +46,7 @@ export class HostedMachine {
       case "update":
         return { bytes: packResults(await this.#update(unpackEntries(request.bytes))) };
       case "lookup":
-        return { value: compact(await machine.lookup(request.query)) };
+        return { value: copyIfView(await machine.lookup(request.query)) };
       case "prepare":
         if (kind !== "memory") this.#prepared.set(request.prepared, machine.prepareSnapshot());
         return {};
@@ -133,7 +133,7 @@ export class HostedMachine {
 
 function checked(results: readonly Result[], count: number): readonly Result[] {
   const problem = resultsProblem(results, count);
-  if (problem !== undefined) throw new BadAnswer(problem);
+  if (problem !== undefined) throw new InvalidResultError(problem);
   return results;
 }
 

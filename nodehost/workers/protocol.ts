@@ -61,14 +61,14 @@ export type Thrown =
 /**
  * An invalid result of a machine. Sent as text, so that the failure reads the same as that of a machine in the host.
  */
-export class BadAnswer extends Error {}
+export class InvalidResultError extends Error {}
 
 export function packThrown(error: unknown): Thrown {
   if (isOpError(error)) {
     const { code, outcome } = error;
     return { code, outcome, detail: detailOf(error), stack: stackOf(error) };
   }
-  if (error instanceof BadAnswer) return { text: error.message };
+  if (error instanceof InvalidResultError) return { text: error.message };
   if (!isError(error)) return { text: String(error) };
   return { name: error.name, message: error.message, system: systemCode(error), stack: stackOf(error) };
 }
@@ -94,6 +94,6 @@ export function ownBytes(bytes: Uint8Array): Uint8Array {
 }
 
 /** Copies a view before it is cloned, because cloning it would clone its whole buffer. */
-export function compact(value: unknown): unknown {
+export function copyIfView(value: unknown): unknown {
   return isBytes(value) && value.length < value.buffer.byteLength ? ownBytes(value) : value;
 }

@@ -21,7 +21,7 @@ import {
   type StateMachine,
 } from "../rsm/index.js";
 import { HostStream } from "./host-stream.js";
-import { type Answer, compact } from "./protocol.js";
+import { type Answer, copyIfView } from "./protocol.js";
 import { packEntries, unpackEntries, unpackResults } from "./records.js";
 import type { MachineThread, MachineThreads } from "./threads.js";
 
@@ -137,7 +137,7 @@ export class RemoteMachine {
     if (this.#lookups >= LIMITS.workerLookupsMax) throw new OpError("DL_ERR_SYSTEM_BUSY", "too many reads wait");
     this.#lookups += 1;
     try {
-      const request = { machine: this.#machine, to: "lookup", query: compact(query) } as const;
+      const request = { machine: this.#machine, to: "lookup", query: copyIfView(query) } as const;
       return (await this.#thread.call(request)).value;
     } finally {
       this.#lookups -= 1;

@@ -166,7 +166,7 @@ test("a snapshot is written as fast as it is read, and ends with the sink or the
   await machine.close();
 });
 
-test("an invalid module is refused when a machine is created, invalid options at once", async () => {
+test("an invalid module is refused when a machine is created, and invalid options immediately", async () => {
   const missing = new URL("./testing/missing.js", import.meta.url);
   const refused = (message: RegExp) => (error: unknown) =>
     hasCode("DL_ERR_APP_INVALID")(error) && message.test(`${error}`);

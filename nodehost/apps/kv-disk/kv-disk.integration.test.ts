@@ -224,7 +224,7 @@ test("data frozen for a view during a flush is not lost with that flush", async 
   );
 });
 
-test("flushed data is readable at once, also for a reader with an earlier view", async (t) => {
+test("flushed data is readable immediately, also for a reader with an earlier view", async (t) => {
   const { machine } = await opened(t);
   let reading = true;
   const reader = async (): Promise<void> => {
@@ -346,28 +346,28 @@ test("P48: damaged pages are found before they are used, also if they may have c
   const image = path.join(await tempDir(), "image");
   await cp(directory, image, { recursive: true });
   const file = path.join(image, "data.mdb");
-  const sound = await readFile(file);
+  const isValid = await readFile(file);
   // Fields of the first meta page, such as the page size. LMDB crashes the process on such a file.
-  await writeFile(file, Buffer.from(sound).fill(0x5a, 24, 48));
+  await writeFile(file, Buffer.from(isValid).fill(0x5a, 24, 48));
   const message = /LMDB damaged: .*data\.mdb: reading it ended with/;
   await assert.rejects(new KvDisk(image).open(), { code: "DL_ERR_LOGDB_CORRUPT", message });
-  await writeFile(file, sound);
+  await writeFile(file, isValid);
   const again = await opened(t, image);
   assert.equal(get(again.machine, "key19"), "a19");
   await again.machine.close();
   assert.ok(!(await readdir(image)).includes("in-use"), "closed well: the next start looks at no pages first");
 });
 
-test("a directory of a later version, or with a damaged row, is refused", async () => {
+test("a directory of a later version, or with damaged metadata, is refused", async () => {
   const rows = [
-    { row: Buffer.from([9]), error: { code: "DL_ERR_VERSION" } },
-    { row: Buffer.from([2, 0, 0]), error: { code: "DL_ERR_LOGDB_CORRUPT" } },
-    { row: Buffer.concat([Buffer.from([1]), Buffer.alloc(25)]), error: { code: "DL_ERR_LOGDB_CORRUPT" } },
+    { metadata: Buffer.from([9]), error: { code: "DL_ERR_VERSION" } },
+    { metadata: Buffer.from([2, 0, 0]), error: { code: "DL_ERR_LOGDB_CORRUPT" } },
+    { metadata: Buffer.concat([Buffer.from([1]), Buffer.alloc(25)]), error: { code: "DL_ERR_LOGDB_CORRUPT" } },
   ];
-  for (const { row, error } of rows) {
+  for (const { metadata, error } of rows) {
     const directory = await tempDir();
     const db = open<Buffer, Buffer>({ path: directory, noSubdir: false, encoding: "binary", keyEncoding: "binary" });
-    await db.put(Buffer.from([0]), row);
+    await db.put(Buffer.from([0]), metadata);
     await db.close();
     await assert.rejects(new KvDisk(directory).open(), error);
   }

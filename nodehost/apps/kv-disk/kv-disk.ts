@@ -155,7 +155,7 @@ export class KvDisk implements OnDiskStateMachine {
       for (let at = 0; at < body.length; at += FEED_BYTES) {
         signal.throwIfAborted();
         decoder.feed(body.subarray(at, at + FEED_BYTES));
-        if (waiting.bytes >= REPLACE_BYTES || table.fillsShare(waiting.bytes, waiting.pageBytes))
+        if (waiting.bytes >= REPLACE_BYTES || table.exceedsBudget(waiting.bytes, waiting.pageBytes))
           await table.replace(waiting.takeAll());
         await this.#options.giveWay?.();
       }

@@ -12,11 +12,11 @@ import { feedPair, type PairHash, startPair } from "../kv/kv-hash.js";
 /** Maximum size of a key in `kv-disk`. LMDB limits it; see its option maxKeySize. */
 export const KV_DISK_KEY_BYTES_MAX = 1024;
 
-export const ROW_KEY = Buffer.from([0]);
-export const PAIRS_FROM = Buffer.from([1]);
-export const PAIRS_TO = Buffer.from([2]);
-const ROW_VERSION = 2;
-const ROW_BYTES = 26;
+export const METADATA_KEY = Buffer.from([0]);
+export const PAIR_RANGE_START = Buffer.from([1]);
+export const PAIR_RANGE_END = Buffer.from([2]);
+const METADATA_VERSION = 2;
+const METADATA_BYTES = 26;
 const CRC_BYTES = 4;
 const HASH_BYTES = 8;
 const SHOWN_KEY_LENGTH = 64;
@@ -33,7 +33,7 @@ export interface Sums {
   readonly hash: PairHash;
 }
 
-export interface TableRow extends Sums {
+export interface TableMetadata extends Sums {
   /** A snapshot is being restored, so the table is incomplete. */
   readonly incomplete: boolean;
 }
@@ -57,34 +57,34 @@ export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
 export function decodePair(bytes: Buffer, name: string, file: string): Pair {
   const value = bytes.subarray(HASH_BYTES);
   const hash = feedPair(startPair(name), value);
-  const sound = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
-  if (!sound) {
+  const isValid = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
+  if (!isValid) {
     const key = JSON.stringify(name.slice(0, SHOWN_KEY_LENGTH));
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the pair of key ${key} fails its checksum`);
   }
   return { value: value.toString("latin1"), hash };
 }
 
-export function encodeRow({ index, count, hash }: Sums, incomplete: boolean): Buffer {
-  const bytes = Buffer.alloc(ROW_BYTES + CRC_BYTES);
-  bytes.writeUInt8(ROW_VERSION, 0);
+export function encodeMetadata({ index, count, hash }: Sums, incomplete: boolean): Buffer {
+  const bytes = Buffer.alloc(METADATA_BYTES + CRC_BYTES);
+  bytes.writeUInt8(METADATA_VERSION, 0);
   bytes.writeUInt8(incomplete ? 1 : 0, 1);
   bytes.writeDoubleLE(index, 2);
   bytes.writeDoubleLE(count, 10);
   bytes.writeInt32LE(hash.a, 18);
   bytes.writeInt32LE(hash.b, 22);
-  bytes.writeUInt32LE(crc32(bytes.subarray(0, ROW_BYTES)), ROW_BYTES);
+  bytes.writeUInt32LE(crc32(bytes.subarray(0, METADATA_BYTES)), METADATA_BYTES);
   return bytes;
 }
 
 /** Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
-export function readRow(bytes: Buffer, file: string): TableRow {
+export function decodeMetadata(bytes: Buffer, file: string): TableMetadata {
   const version = bytes[0] ?? 0;
-  if (version > ROW_VERSION)
+  if (version > METADATA_VERSION)
     throw new OpError("DL_ERR_VERSION", `${file}: unsupported kv-disk format version ${version}`);
-  const isWhole = version === ROW_VERSION && bytes.length === ROW_BYTES + CRC_BYTES;
-  const sound = isWhole && bytes.readUInt32LE(ROW_BYTES) === crc32(bytes.subarray(0, ROW_BYTES));
-  if (!sound) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the kv-disk metadata record is damaged`);
+  const isWhole = version === METADATA_VERSION && bytes.length === METADATA_BYTES + CRC_BYTES;
+  const isValid = isWhole && bytes.readUInt32LE(METADATA_BYTES) === crc32(bytes.subarray(0, METADATA_BYTES));
+  if (!isValid) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: the kv-disk metadata record is damaged`);
   return {
     incomplete: bytes[1] === 1,
     index: bytes.readDoubleLE(2),

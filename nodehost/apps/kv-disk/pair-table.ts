@@ -20,15 +20,15 @@ import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
   decodePair,
+  encodeMetadata,
   encodePair,
-  encodeRow,
   KV_DISK_KEY_BYTES_MAX,
   keyOf,
+  METADATA_KEY,
   nameOf,
-  PAIRS_FROM,
-  PAIRS_TO,
+  PAIR_RANGE_END,
+  PAIR_RANGE_START,
   type Pair,
-  ROW_KEY,
   type Sums,
 } from "./pair-codec.js";
 import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./table-open.js";
@@ -105,14 +105,14 @@ export class PairTable implements KvPairs {
     const { pairs, bytes } = this.#active;
     const pageBytes = changedPageBytes(pairs.size, this.#committedBytes + bytes);
     return (
-      this.fillsShare(bytes + PAIR_BYTES * pairs.size, pageBytes) ||
+      this.exceedsBudget(bytes + PAIR_BYTES * pairs.size, pageBytes) ||
       pairs.size >= LAYER_PAIRS_MAX ||
       bytes >= LAYER_BYTES_MAX
     );
   }
 
   /** True if changes of this size use up the table's share of the host's budget. */
-  fillsShare(heapBytes: number, pageBytes: number): boolean {
+  exceedsBudget(heapBytes: number, pageBytes: number): boolean {
     return this.#account.weigh(heapBytes, pageBytes) >= 1;
   }
 
@@ -154,7 +154,7 @@ export class PairTable implements KvPairs {
     let next = 0;
     // LMDB refuses longer keys, and no pair has one.
     const start = keyOf(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
-    for (const bytes of this.#db.getKeys({ start, end: PAIRS_TO })) {
+    for (const bytes of this.#db.getKeys({ start, end: PAIR_RANGE_END })) {
       const key = nameOf(bytes);
       for (; (added[next] ?? key) < key; next++) yield added[next] ?? "";
       if (!newer.has(key)) yield key;
@@ -202,10 +202,10 @@ export class PairTable implements KvPairs {
   /** Begins to replace all pairs. After a crash before `endReplace`, the next start finds an empty table. */
   async beginReplace(): Promise<void> {
     await this.#flushing?.catch(() => {});
-    const row = encodeRow({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
+    const metadata = encodeMetadata({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
     await this.#commit(() => {
       void this.#db.clearAsync();
-      void this.#db.put(ROW_KEY, row);
+      void this.#db.put(METADATA_KEY, metadata);
     });
     this.#layers = [newLayer()];
     this.#index = 0;
@@ -226,7 +226,7 @@ export class PairTable implements KvPairs {
   async endReplace(index: number): Promise<void> {
     const sums = { index, count: this.#count, hash: this.#hash.sum };
     await this.#commit(() => {
-      void this.#db.put(ROW_KEY, encodeRow(sums, false));
+      void this.#db.put(METADATA_KEY, encodeMetadata(sums, false));
     });
     this.#index = index;
     this.#flushedIndex = index;
@@ -290,7 +290,7 @@ export class PairTable implements KvPairs {
     const sums = frozen.at(-1)?.sums;
     if (sums === undefined) return;
     await this.#commit(() => {
-      void this.#db.put(ROW_KEY, encodeRow(sums, false));
+      void this.#db.put(METADATA_KEY, encodeMetadata(sums, false));
       for (const [key, pair] of merged(frozen)) {
         if (pair === null) void this.#db.remove(keyOf(key));
         else void this.#db.put(keyOf(key), encodePair(pair.hash, Buffer.from(pair.value, "latin1")));
@@ -339,7 +339,7 @@ export class TableView {
   }
 
   *pairs(): Generator<{ readonly key: string; readonly value: string } | undefined> {
-    const range = { start: PAIRS_FROM, end: PAIRS_TO, transaction: this.#transaction };
+    const range = { start: PAIR_RANGE_START, end: PAIR_RANGE_END, transaction: this.#transaction };
     const { db, file } = this.#table;
     let count = 0;
     try {

@@ -8,7 +8,15 @@ import { errorText, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb, withReadAhead } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
-import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums } from "./pair-codec.js";
+import {
+  decodeMetadata,
+  decodePair,
+  METADATA_KEY,
+  nameOf,
+  PAIR_RANGE_END,
+  PAIR_RANGE_START,
+  type Sums,
+} from "./pair-codec.js";
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SUM_BYTES = 1024 * 1024;
@@ -44,19 +52,19 @@ async function readTable(
   { db, directory, file }: Pick<OpenTable, "db" | "directory" | "file">,
   sumUp: boolean,
 ): Promise<Sums> {
-  const found = db.get(ROW_KEY);
+  const found = db.get(METADATA_KEY);
   const nothing = { index: 0, count: 0, hash: { a: 0, b: 0 } };
   if (found === undefined) {
     for (const _ of db.getKeys({ limit: 1 })) throw corrupt(file, "the kv-disk metadata record is missing");
     return nothing;
   }
-  const row = readRow(found, file);
-  if (row.incomplete) {
+  const metadata = decodeMetadata(found, file);
+  if (metadata.incomplete) {
     await commitLmdb(directory, () => db.clearAsync());
     return nothing;
   }
-  if (sumUp) await withReadAhead(file, (pass) => checkSums(db, row, file, pass));
-  return row;
+  if (sumUp) await withReadAhead(file, (pass) => checkSums(db, metadata, file, pass));
+  return metadata;
 }
 
 async function checkSums(
@@ -68,7 +76,7 @@ async function checkSums(
   const sum = new StateHash();
   let pairs = 0;
   let bytes = 0;
-  for (const { key, value } of db.getRange({ start: PAIRS_FROM, end: PAIRS_TO })) {
+  for (const { key, value } of db.getRange({ start: PAIR_RANGE_START, end: PAIR_RANGE_END })) {
     const pair = decodePair(value, nameOf(key), file);
     sum.add(pair.hash, pair.value.length);
     pairs += 1;

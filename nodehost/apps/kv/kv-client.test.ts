@@ -103,7 +103,7 @@ test("a page is limited by its bytes, and a larger pair gets its own page", asyn
   assert.deepEqual(await keysOf("c"), ["c", false]);
 });
 
-test("a shard of another app is named", async () => {
+test("a call to a shard of another app fails with an error that names the shard", async () => {
   const other: KvShards = {
     propose: async () => ({ value: 77, data: new Uint8Array(0) }),
     read: async () => Uint8Array.of(0),

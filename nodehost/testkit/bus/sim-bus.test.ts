@@ -151,7 +151,7 @@ describe("simulated bus", () => {
     assert.deepEqual(got, []);
   });
 
-  it("a bus that is denied a subscription says so without a break, can send, and hears again when it is allowed", async () => {
+  it("a bus that is denied a subscription keeps reporting it, can still send, and receives again once allowed", async () => {
     const { time, broker, a, b, got } = await world();
     a.subscribe("q", (message) => message.respond?.(message.payload));
     const seen: boolean[] = [];

@@ -66,7 +66,7 @@ interface SimEndpoint {
   closed: boolean;
   pendingTimer: TimerHandle | undefined;
   /** Messages in flight by sending bus, oldest first. */
-  readonly underWay: Map<string, (() => void)[]>;
+  readonly inFlight: Map<string, (() => void)[]>;
 }
 
 /** Simulates a broker in memory that loses, duplicates, delays and reorders messages as configured. */
@@ -114,7 +114,7 @@ export class SimBroker {
       cut: false,
       closed: false,
       pendingTimer: undefined,
-      underWay: new Map(),
+      inFlight: new Map(),
     };
     this.#endpoints.set(name, endpoint);
     this.#schedule(endpoint, 0, () => this.#connect(endpoint));
@@ -292,12 +292,12 @@ export class SimBroker {
       this.#env.timers.after(delayMs, arrive);
       return;
     }
-    const queue = to.underWay.get(message.from.name) ?? [];
-    to.underWay.set(message.from.name, queue);
+    const queue = to.inFlight.get(message.from.name) ?? [];
+    to.inFlight.set(message.from.name, queue);
     queue.push(arrive);
     this.#env.timers.after(delayMs, () => {
       queue.shift()?.();
-      if (queue.length === 0) to.underWay.delete(message.from.name);
+      if (queue.length === 0) to.inFlight.delete(message.from.name);
     });
   }
 

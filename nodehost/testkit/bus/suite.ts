@@ -150,7 +150,7 @@ function publishTests(test: Register): void {
     assert.deepEqual(exact.texts(), ["w.b.c"]);
   });
 
-  test("a closed subscription gets nothing more; the others go on", async (world) => {
+  test("a closed subscription gets nothing more; the others continue", async (world) => {
     const a = world.bus("a");
     const [gone, stays] = [collect(a, "s.1"), collect(a, "s.*")];
     await settled(a, "a");
@@ -163,7 +163,7 @@ function publishTests(test: Register): void {
     assert.deepEqual(gone.texts(), ["before"]);
   });
 
-  test("a handler that throws disturbs nobody", async (world) => {
+  test("a handler that throws does not affect other deliveries", async (world) => {
     const a = world.bus("a");
     a.subscribe("t.x", () => {
       throw new Error("a fault of the application");
@@ -221,7 +221,7 @@ function requestTests(test: Register): void {
     assert.equal((await a.request("twice", bytes("?"), ANSWER)).length, 0);
   });
 
-  test("nobody listens: DL_ERR_UNREACHABLE, at once and certainly without effect", async (world) => {
+  test("a request without a subscriber is rejected immediately with DL_ERR_UNREACHABLE", async (world) => {
     const a = world.bus("a");
     await a.ready(ANSWER);
     await assert.rejects(a.request("nobody.here", bytes("?"), ANSWER), (error: unknown) => {
@@ -265,7 +265,7 @@ function requestTests(test: Register): void {
 }
 
 function sizeTests(test: Register): void {
-  test("P56: 5 MB pass whole beside small messages, as publication, request and answer", async (world) => {
+  test("P56: 5 MB arrive intact between small messages, as publication, request and answer", async (world) => {
     const [a, b] = [world.bus("a"), world.bus("b")];
     const big = pattern(5_000_000);
     const [bigs, smalls] = [collect(b, "big"), collect(b, "small")];
@@ -359,7 +359,7 @@ function outageTests(test: Register): void {
 }
 
 function closeTests(test: Register): void {
-  test("close rejects what waits, is idempotent, and refuses what comes after", async (world) => {
+  test("close rejects pending requests and later calls, and is idempotent", async (world) => {
     const [a, b] = [world.bus("a"), world.bus("b")];
     const asked = collect(b, "open.question");
     await Promise.all([settled(b, "b"), a.ready(ANSWER)]);

@@ -7,7 +7,7 @@ import { isDiskFull } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { EntryFailure } from "./results.js";
 
-export async function saysNoRoom(error: unknown): Promise<boolean> {
+export async function isDiskFullError(error: unknown): Promise<boolean> {
   return isDiskFull(await reasonOf(error instanceof EntryFailure ? error.reason : error));
 }
 

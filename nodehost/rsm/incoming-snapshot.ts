@@ -12,7 +12,7 @@ import { readChunks, SnapshotFile } from "./snapshot-file.js";
 import { type ExternalFile, externalFileName } from "./snapshot-files.js";
 import type { SnapshotParser } from "./snapshot-parser.js";
 
-export interface LandingOptions {
+export interface IncomingOptions {
   readonly files: Files;
   /** Exists, and is empty or contains the partial files of an earlier transfer of the same stream. */
   readonly directory: string;
@@ -23,8 +23,8 @@ export interface LandingOptions {
   readonly name: string;
 }
 
-export class SnapshotLanding {
-  readonly #options: LandingOptions;
+export class IncomingSnapshot {
+  readonly #options: IncomingOptions;
   #file: SnapshotFile;
   /** The external file that is being received; undefined while the snapshot file is. */
   #external: ExternalFile | undefined;
@@ -32,14 +32,14 @@ export class SnapshotLanding {
   #externalsDone = 0;
   #sizeBytes = 0;
 
-  private constructor(options: LandingOptions, file: SnapshotFile) {
+  private constructor(options: IncomingOptions, file: SnapshotFile) {
     this.#options = options;
     this.#file = file;
   }
 
-  static async open(options: LandingOptions): Promise<SnapshotLanding> {
+  static async open(options: IncomingOptions): Promise<IncomingSnapshot> {
     const { files, directory, fileName } = options;
-    return new SnapshotLanding(options, await SnapshotFile.open(files, `${directory}/${fileName}`));
+    return new IncomingSnapshot(options, await SnapshotFile.open(files, `${directory}/${fileName}`));
   }
 
   /** Number of bytes of the stream received so far. */
@@ -56,7 +56,8 @@ export class SnapshotLanding {
     const { files, directory, fileName, parser, name } = this.#options;
     while (this.#sizeBytes < bytes) {
       const listed = parser.files[this.#externalsDone];
-      if (parser.done && listed === undefined) throw this.#bad(`${name} has no data at offset ${this.#sizeBytes}`);
+      if (parser.done && listed === undefined)
+        throw this.#malformed(`${name} has no data at offset ${this.#sizeBytes}`);
       if (listed?.sizeBytes === 0) {
         await this.#takeExternal(new Uint8Array(0), async () => {});
         continue;
@@ -67,7 +68,7 @@ export class SnapshotLanding {
         const part = chunk.subarray(0, bytes - this.#sizeBytes);
         if (part.length > 0) await this.#take(part, async (stored) => this.#file.skip(stored.length));
       }
-      if (this.#sizeBytes === before) throw this.#bad(`${path} is shorter than the data already received`);
+      if (this.#sizeBytes === before) throw this.#malformed(`${path} is shorter than the data already received`);
     }
   }
 
@@ -91,7 +92,7 @@ export class SnapshotLanding {
     while (this.#externalsDone < parser.files.length) {
       await this.#beginExternal();
       const missing = (this.#external?.sizeBytes ?? 0) - this.#file.sizeBytes;
-      if (missing > 0) throw this.#bad(`${name} ends ${missing} bytes before its external file does`);
+      if (missing > 0) throw this.#malformed(`${name} ends ${missing} bytes before its external file does`);
       await this.#endExternal();
     }
     if (this.#externalsDone === 0) await this.#file.sync();
@@ -105,13 +106,13 @@ export class SnapshotLanding {
   async #takeExternal(bytes: Uint8Array, store: (part: Uint8Array) => Promise<void>): Promise<Uint8Array> {
     const { crc32, name, parser } = this.#options;
     if (this.#externalsDone === parser.files.length)
-      throw this.#bad(`${name} has extra bytes after its last external file`);
+      throw this.#malformed(`${name} has extra bytes after its last external file`);
     await this.#beginExternal();
-    const room = (this.#external?.sizeBytes ?? 0) - this.#file.sizeBytes;
-    const part = bytes.subarray(0, room);
+    const missingBytes = (this.#external?.sizeBytes ?? 0) - this.#file.sizeBytes;
+    const part = bytes.subarray(0, missingBytes);
     await store(part);
     this.#externalCrc = crc32(part, this.#externalCrc);
-    if (part.length === room) await this.#endExternal();
+    if (part.length === missingBytes) await this.#endExternal();
     return bytes.subarray(part.length);
   }
 
@@ -131,14 +132,14 @@ export class SnapshotLanding {
     const ended = this.#external;
     if (ended === undefined) return;
     if (this.#externalCrc !== ended.crc) {
-      throw this.#bad(`${this.#options.name}: checksum of external file ${ended.fileId} does not match`);
+      throw this.#malformed(`${this.#options.name}: checksum of external file ${ended.fileId} does not match`);
     }
     await this.#file.sync();
     this.#external = undefined;
     this.#externalsDone += 1;
   }
 
-  #bad(what: string): OpError {
+  #malformed(what: string): OpError {
     return new OpError("DL_ERR_MALFORMED", what);
   }
 }
