@@ -149,7 +149,7 @@ export const LOG: readonly Mutant[] = [
   {
     id: "snapshot-not-synced",
     file: "nodehost/rsm/snapshot-store.ts",
-    find: "await file.replaceStart(newHeader);\n        await file.sync();\n",
+    find: "await file.replaceStart(newHeader);\n          await file.sync();\n",
     replace: "await file.replaceStart(newHeader);\n",
     invariant: "a snapshot is recorded before its bytes are durable (P30)",
     tests: ["test/faults/disk/power-sweep.integration.test.ts"],
@@ -165,7 +165,7 @@ export const LOG: readonly Mutant[] = [
   {
     id: "rotten-pair-answered",
     file: "nodehost/apps/kv-disk/pair-codec.ts",
-    find: "if (!sound) {",
+    find: "if (!isValid) {",
     replace: "if (bytes.length < HASH_BYTES) {",
     invariant: "kv-disk returns a damaged value",
     tests: ["nodehost/apps/kv-disk/kv-disk.integration.test.ts"],
