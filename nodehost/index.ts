@@ -80,7 +80,7 @@ export { RequestState } from "./engine/index.js";
 // For programs that run hosts and masters: start and stop a gRPC server, read a directory's identity, find a
 // deployment.
 export { bindServer, closeServer } from "./grpc/grpc-service.js";
-export type { App, AppCallbacks, HostStartContext } from "./host/app.js";
+export type { App, HostStartContext, OnHostStart } from "./host/app.js";
 export { NodeHost } from "./host/nodehost.js";
 export {
   type Instance,
@@ -93,7 +93,6 @@ export type { LogDb } from "./logdb/port.js";
 export { type PeerBuild, type PeerRules, withPeerRules } from "./peers/peer-rules.js";
 export type { Compression, StateAt } from "./rsm/index.js";
 export type {
-  AppFactory,
   ConcurrentStateMachine,
   ConcurrentStateMachineFactory,
   LeaderCallOptions,
@@ -109,6 +108,7 @@ export type {
   SnapshotSource,
   StateMachine,
   StateMachineFactory,
+  WhileLeader,
 } from "./rsm/state-machine.js";
 // For the data directories of stopped hosts: repair after a loss of quorum, and inspection.
 export {

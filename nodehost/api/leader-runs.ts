@@ -15,7 +15,7 @@ import { OpError } from "../../shared/errors.js";
 import { logFieldsOf } from "../../shared/text/thrown.js";
 import type { Term } from "../../shared/types/ids.js";
 import type { Replica } from "../engine/index.js";
-import type { LeaderContext } from "../rsm/index.js";
+import type { LeaderContext, WhileLeader } from "../rsm/index.js";
 import type { ProposalOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
 import { NodeUser } from "./node-user.js";
@@ -25,8 +25,6 @@ const RETRY_MS = 500;
 const RETRY_MS_MAX = 30_000;
 /** The backoff starts over after a run that has lasted this long. */
 const HEALTHY_RUN_MS = 60_000;
-
-export type WhileLeader = (context: LeaderContext) => unknown;
 
 /** The runs of all replicas of a host. */
 export class LeaderRuns {

@@ -27,10 +27,10 @@ import {
   type MachinePlace,
   type OnDiskStateMachineFactory,
   type StateMachineFactory,
+  type WhileLeader,
 } from "../rsm/index.js";
 import { Calls } from "./calls.js";
 import { exporterOf } from "./exporter.js";
-import type { WhileLeader } from "./leader-runs.js";
 import { checkMembers, checkTarget } from "./options.js";
 import type { Parts } from "./parts.js";
 import { warn } from "./warn.js";

@@ -1,7 +1,12 @@
 /** The public type of an app. It adds to the engine's type what only a process with a whole host can offer. */
 import type { Registry } from "prom-client";
 import type { Logger } from "../../shared/env/env.js";
-import type { AppFactory, LeaderWork } from "../rsm/state-machine.js";
+import type {
+  ConcurrentStateMachineFactory,
+  OnDiskStateMachineFactory,
+  StateMachineFactory,
+  WhileLeader,
+} from "../rsm/state-machine.js";
 import type { NodeHost } from "./nodehost.js";
 
 /** What an app's `onHostStart` gets. */
@@ -16,15 +21,33 @@ export interface HostStartContext {
   readonly metrics: Registry;
 }
 
-/** A named factory that a NodeHost process registers, so that the masters can start shards of this app on it. */
-export type App = AppFactory & AppCallbacks;
+/**
+ * Starts code beside the host, such as a server. `drumline nodehost` and `drumline serve` call it once per host, and
+ * report the host as ready only when it has returned. If it throws, the host does not start. `NodeHost.open` does not
+ * call it, because a program that embeds a host runs such code itself.
+ */
+export type OnHostStart = (context: HostStartContext) => unknown;
 
-/** The optional members of an app. */
-export interface AppCallbacks extends LeaderWork {
-  /**
-   * Optional: starts code beside the host, such as a server. `drumline nodehost` and `drumline serve` call it once per
-   * host, and report the host as ready only when it has returned. If it throws, the host does not start.
-   * `NodeHost.open` does not call it, because a program that embeds a host runs such code itself.
-   */
-  onHostStart?(context: HostStartContext): unknown;
-}
+/** A named factory that a NodeHost process registers, so that the masters can start shards of this app on it. */
+export type App =
+  | {
+      readonly name: string;
+      readonly kind: "memory";
+      readonly create: StateMachineFactory;
+      readonly whileLeader?: WhileLeader;
+      readonly onHostStart?: OnHostStart;
+    }
+  | {
+      readonly name: string;
+      readonly kind: "concurrent";
+      readonly create: ConcurrentStateMachineFactory;
+      readonly whileLeader?: WhileLeader;
+      readonly onHostStart?: OnHostStart;
+    }
+  | {
+      readonly name: string;
+      readonly kind: "onDisk";
+      readonly create: OnDiskStateMachineFactory;
+      readonly whileLeader?: WhileLeader;
+      readonly onHostStart?: OnHostStart;
+    };

@@ -28,6 +28,7 @@ export type {
   SnapshotSource,
   StateMachine,
   StateMachineFactory,
+  WhileLeader,
 } from "./state-machine.js";
 export { readSnapshotHeader } from "./stored-snapshot.js";
 export {

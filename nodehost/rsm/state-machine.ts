@@ -284,20 +284,30 @@ export interface LeaderContext {
   readonly logger: Logger;
 }
 
+/**
+ * Work that only the leader of a shard does. It is called when a replica has become the leader and has applied all
+ * earlier entries. If it returns, it is not called again in that term. If it throws, the error is logged, and it is
+ * called again after a backoff. The run of a former leader may overlap with it for a moment.
+ */
+export type WhileLeader = (context: LeaderContext) => unknown;
+
 /** An app, as far as its replicas are concerned. nodehost/host/app.ts has the public type. */
-export type App = AppFactory & LeaderWork;
-
-export interface LeaderWork {
-  /**
-   * Optional: work that only the leader of a shard does. It is called when a replica has become the leader and has
-   * applied all earlier entries. If it returns, it is not called again in that term. If it throws, the error is logged,
-   * and it is called again after a backoff. The run of a former leader may overlap with it for a moment.
-   */
-  whileLeader?(context: LeaderContext): unknown;
-}
-
-/** The required members of an app: its name, the kind of its state machine, and the function that creates one. */
-export type AppFactory =
-  | { readonly name: string; readonly kind: "memory"; readonly create: StateMachineFactory }
-  | { readonly name: string; readonly kind: "concurrent"; readonly create: ConcurrentStateMachineFactory }
-  | { readonly name: string; readonly kind: "onDisk"; readonly create: OnDiskStateMachineFactory };
+export type App =
+  | {
+      readonly name: string;
+      readonly kind: "memory";
+      readonly create: StateMachineFactory;
+      readonly whileLeader?: WhileLeader;
+    }
+  | {
+      readonly name: string;
+      readonly kind: "concurrent";
+      readonly create: ConcurrentStateMachineFactory;
+      readonly whileLeader?: WhileLeader;
+    }
+  | {
+      readonly name: string;
+      readonly kind: "onDisk";
+      readonly create: OnDiskStateMachineFactory;
+      readonly whileLeader?: WhileLeader;
+    };
