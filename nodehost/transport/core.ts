@@ -169,7 +169,7 @@ export class TransportCore {
   malformed(peer: string, error: OpError): void {
     this.counters.malformedFrames += 1;
     this.#malformedTotal.add(1);
-    this.warnRateLimited(
+    this.logSeldom(
       error.message,
       { peer, error: error.message },
       "malformed bytes from a peer; connection broken",
@@ -177,7 +177,7 @@ export class TransportCore {
   }
 
   /** Logs a warning about a peer at most once per minute, peer and kind, because its cause is usually repeated. */
-  warnRateLimited(
+  logSeldom(
     kind: string,
     fields: { readonly peer: string | undefined; readonly error: string },
     text: string,

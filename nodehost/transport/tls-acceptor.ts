@@ -31,7 +31,7 @@ export class TlsAcceptor {
       enter(socket, refusal);
     });
     this.#server.on("tlsClientError", (error, socket) => {
-      core.warnRateLimited(
+      core.logSeldom(
         "tls",
         { peer: socket.remoteAddress, error: errorText(error) },
         "no TLS connection with a peer",
