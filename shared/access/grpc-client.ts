@@ -1,9 +1,11 @@
 /**
- * The gRPC client of one address, which opens its sockets itself. grpc-js never gives up one that gets no answer, not
- * even when the channel is closed. So a vanished machine would keep a finished program alive for two minutes, one that
- * is frozen in the TLS handshake for good, and after a long outage the kernel would try to connect only once a minute.
+ * The gRPC client of one address, which opens its sockets itself. grpc-js never abandons a connection attempt that gets
+ * no answer, even when the channel is closed. A vanished machine would then keep a finished program alive for two
+ * minutes, and a machine that freezes in the TLS handshake would keep it alive forever. After a long outage, the kernel
+ * would also retry only once a minute.
  *
- * The sockets also show whether bytes move while no message is complete, which tells a slow line from a dead one.
+ * The sockets also show whether bytes move while no message is complete, which distinguishes a slow link from a dead
+ * one.
  *
  * When the client's certificate is replaced, later calls get a new connection, which presents the new certificate.
  *
@@ -30,9 +32,9 @@ import { type Pinging, pingWhileClosing } from "./closing-session.js";
 const CONNECT_MS = 10_000;
 /** See `idleWhenUnused`. */
 const UNUSED_MS = 3_000;
-/** Less than this between two looks may be the pings and settings of a proxy whose host is dead. */
+/** Less traffic than this between two polls may be just the pings and settings of a proxy whose host is dead. */
 const MOVED_BYTES_MIN = 1024;
-/** Time between two looks at the line while a keepalive waits for its answer. */
+/** How often the socket counters are polled while a keepalive waits for its answer. */
 const LOOK_MS = 1_000;
 
 /** The counters of a socket's handle. `writeQueueSize` is the part of `bytesWritten` that the kernel has not taken. */
@@ -46,7 +48,7 @@ const UNUSED: Counters = { bytesRead: 0, bytesWritten: 0, writeQueueSize: 0 };
 
 interface Transport {
   readonly session: ClientHttp2Session;
-  /** While a ping is under way, the timer that ends the connection. */
+  /** The timer that closes the connection if the ping in flight gets no answer. */
   readonly keepaliveTimer: NodeJS.Timeout | null;
   /** Makes the channel use another connection for later calls, as after a GOAWAY of the server. */
   reportDisconnectToOwner(tooManyPings: boolean): void;
@@ -71,7 +73,7 @@ interface InternalChannel {
 }
 
 export class GrpcClient extends Client {
-  /** The open sockets, with their counters at the last look. */
+  /** The open sockets, with their counters at the last poll. */
   readonly #sockets = new Map<Socket, Counters>();
   #movedBytes = 0;
   #isDestroyed = false;
@@ -139,7 +141,8 @@ export class GrpcClient extends Client {
     for (const [socket, last] of this.#sockets) {
       const { bytesRead, bytesWritten, writeQueueSize }: Counters = Reflect.get(socket, "_handle") ?? last;
       this.#movedBytes += bytesRead - last.bytesRead;
-      // The kernel takes data for a dead peer, too. Only once its buffer is full does that need acknowledgements.
+      // The kernel also accepts data for a dead peer, until its buffer is full. Only after that do written bytes show
+      // that the peer acknowledges them.
       if (last.writeQueueSize > 0)
         this.#movedBytes += bytesWritten - writeQueueSize - (last.bytesWritten - last.writeQueueSize);
       this.#sockets.set(socket, { bytesRead, bytesWritten, writeQueueSize });
@@ -147,7 +150,10 @@ export class GrpcClient extends Client {
     return this.#movedBytes;
   }
 
-  /** A ping and its answer wait behind the data that was written before them, so their time runs only while none moves. */
+  /**
+   * A ping and its answer wait behind the data that was written before them, so the keepalive timeout runs only while
+   * no data moves.
+   */
   #keepWhileMoving(transport: Transport): Transport {
     const session: Pinging = transport.session;
     const ping = session.ping.bind(session);
@@ -208,7 +214,8 @@ function leaveAtRenewal(transport: Transport, identity: Certificates): void {
 
 /**
  * The server ends a stream when the certificate with which it began expires or loses its CA. That refusal says nothing
- * about the client's present certificate, so it is reported as a lost connection, after which watches and calls go on.
+ * about the client's current certificate, so it is reported as a lost connection, after which watches and calls
+ * continue.
  */
 function reopenAfterRenewal(identity: Certificates): Interceptor {
   return (options, nextCall) => {
