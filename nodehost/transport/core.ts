@@ -169,19 +169,11 @@ export class TransportCore {
   malformed(peer: string, error: OpError): void {
     this.counters.malformedFrames += 1;
     this.#malformedTotal.add(1);
-    this.logSeldom(
-      error.message,
-      { peer, error: error.message },
-      "malformed bytes from a peer; connection broken",
-    );
+    this.logSeldom(error.message, { peer, error: error.message }, "malformed bytes from a peer; connection broken");
   }
 
   /** Logs a warning about a peer at most once per minute, peer and kind, because its cause is usually repeated. */
-  logSeldom(
-    kind: string,
-    fields: { readonly peer: string | undefined; readonly error: string },
-    text: string,
-  ): void {
+  logSeldom(kind: string, fields: { readonly peer: string | undefined; readonly error: string }, text: string): void {
     if (this.#mayLog(`${fields.peer} ${kind}`)) this.env.logger.warn(fields, text);
   }
 

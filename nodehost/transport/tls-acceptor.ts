@@ -31,11 +31,7 @@ export class TlsAcceptor {
       enter(socket, refusal);
     });
     this.#server.on("tlsClientError", (error, socket) => {
-      core.logSeldom(
-        "tls",
-        { peer: socket.remoteAddress, error: errorText(error) },
-        "no TLS connection with a peer",
-      );
+      core.logSeldom("tls", { peer: socket.remoteAddress, error: errorText(error) }, "no TLS connection with a peer");
       socket.destroy();
     });
     this.#unfollow = certificates.follow(({ pem }) => this.#server.setSecureContext(pem));

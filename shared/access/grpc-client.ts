@@ -35,7 +35,7 @@ const UNUSED_MS = 3_000;
 /** Less traffic than this between two polls may be just the pings and settings of a proxy whose host is dead. */
 const MOVED_BYTES_MIN = 1024;
 /** How often the socket counters are polled while a keepalive waits for its answer. */
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 
 /** The counters of a socket's handle. `writeQueueSize` is the part of `bytesWritten` that the kernel has not taken. */
 interface Counters {
@@ -157,16 +157,16 @@ export class GrpcClient extends Client {
   #keepWhileMoving(transport: Transport): Transport {
     const session: Pinging = transport.session;
     const ping = session.ping.bind(session);
-    let looks: NodeJS.Timeout | undefined;
+    let polls: NodeJS.Timeout | undefined;
     session.ping = (done) => {
       const hasMoved = this.watchLine();
-      looks = setInterval(() => hasMoved() && transport.keepaliveTimer?.refresh(), LOOK_MS).unref();
+      polls = setInterval(() => hasMoved() && transport.keepaliveTimer?.refresh(), POLL_MS).unref();
       return ping((error) => {
-        clearInterval(looks);
+        clearInterval(polls);
         done(error);
       });
     };
-    transport.session.once("close", () => clearInterval(looks));
+    transport.session.once("close", () => clearInterval(polls));
     return transport;
   }
 

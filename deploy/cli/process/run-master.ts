@@ -121,7 +121,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const http: string = await startHttp(lifecycle, {
     address: listen.httpAddress,
     registry,
-    notReady: () => whyDeaf(bus.status()) || (late.readiness?.why ?? ""),
+    notReady: () => whyNotReceiving(bus.status()) || (late.readiness?.why ?? ""),
     whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],
@@ -182,7 +182,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
 }
 
 /** Empty if the master can receive messages from NATS. */
-function whyDeaf({ connected, lostSubscription }: BusStatus): string {
+function whyNotReceiving({ connected, lostSubscription }: BusStatus): string {
   if (lostSubscription !== undefined)
     return `not receiving messages: NATS refuses the subscription to ${lostSubscription}`;
   return connected ? "" : "not connected to NATS";
