@@ -28,7 +28,7 @@ const ZERO_PIECE_BYTES = 32 * 1024;
  * otherwise have to wait.
  */
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
-/** A step must finish within the write deadline, even on a slow disk. */
+/** On a slow disk the steps stay smaller, because each must finish within the write deadline. */
 const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
 const ZERO_SPEED_FACTOR = 2;
 
@@ -377,10 +377,12 @@ async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promis
   let step = ZERO_STEP_BYTES_MIN;
   for (let from = 0; from < length; ) {
     const to = Math.min(length, from + step);
-    await watch.during("zero-writing a segment", writeStep(handle, from, to));
-    await watch.during("syncing a segment", handle.sync());
+    const writeMs = await watch.time("zero-writing a segment", writeStep(handle, from, to));
+    const syncMs = await watch.time("syncing a segment", handle.sync());
+    const safeBytes = ZERO_PIECE_BYTES * Math.floor(watch.safeBytes(to - from, writeMs + syncMs) / ZERO_PIECE_BYTES);
     const left = roomLeft();
     step = stepBytes({ zerosLeft: length - to, roomLeft: left, filled: room - left });
+    step = Math.min(step, Math.max(ZERO_STEP_BYTES_MIN, safeBytes));
     room = left;
     from = to;
   }

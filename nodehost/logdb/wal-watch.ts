@@ -12,6 +12,9 @@ import type { Env } from "../../shared/env/env.js";
 /** Number of checks within one write deadline. */
 const CHECKS_PER_DEADLINE = 10;
 
+const DEADLINE_SHARE = 1 / 4;
+const GROWTH_MAX = 8;
+
 export class Watch {
   readonly #env: Env;
   readonly #deadlineMs: number;
@@ -37,8 +40,12 @@ export class Watch {
     return this.#next;
   }
 
-  end(ticket: number): void {
+  /** Returns how long the operation took. */
+  end(ticket: number): number {
+    const nowMs = this.#clock();
+    const sinceMs = this.#running.get(ticket)?.sinceMs ?? nowMs;
     this.#running.delete(ticket);
+    return nowMs - sinceMs;
   }
 
   async during<T>(what: string, operation: Promise<T>): Promise<T> {
@@ -48,6 +55,21 @@ export class Watch {
     } finally {
       this.end(ticket);
     }
+  }
+
+  /** Like `during`, but resolves to the time that the operation took. */
+  async time(what: string, operation: Promise<unknown>): Promise<number> {
+    const sinceMs = this.#clock();
+    await this.during(what, operation);
+    return this.#clock() - sinceMs;
+  }
+
+  /**
+   * How much the next write may contain, after one of `bytes` took `tookMs`. A slow disk is not a broken one, so a write
+   * must end well before the deadline. A small write says little about the bandwidth, so the size grows in steps.
+   */
+  safeBytes(bytes: number, tookMs: number): number {
+    return bytes * Math.min(GROWTH_MAX, (DEADLINE_SHARE * this.#deadlineMs) / tookMs);
   }
 
   stop(): void {

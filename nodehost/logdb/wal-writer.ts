@@ -9,7 +9,7 @@ import { isOpError, OpError } from "../../shared/errors.js";
 import type { LogDbMetrics } from "./port.js";
 import type { LogRoom } from "./types.js";
 import { type Append, measureCheckpoint, writeCheckpoint } from "./wal-batch.js";
-import { FrameBuilder, FrameKind, frameLayout, WAL_BLOCK_BYTES } from "./wal-format.js";
+import { FrameBuilder, FrameKind, frameLayout, roundUp, WAL_BLOCK_BYTES } from "./wal-format.js";
 import type { ReplicaTable, Segment, WalRange } from "./wal-replica.js";
 import type { SegmentSet } from "./wal-segments.js";
 import type { Watch } from "./wal-watch.js";
@@ -19,6 +19,8 @@ const RESERVE_BYTES_MAX = 256 * 1024;
 /** Space that all appends leave free, so that the last frame of a segment can be sealed. */
 const SEAL_BYTES = frameLayout(0, 0).totalBytes;
 const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
+/** Each piece costs a flush. A disk must write this much within the write deadline. */
+const PIECE_BYTES_MIN = 2 * 1024 * 1024;
 const PREPARE_RETRY_MS = 1000;
 /**
  * Fraction of the current segment that is reserved for terms, votes and entries in flight while the disk has no space
@@ -59,6 +61,8 @@ export class WalWriter {
   #triesLater = false;
   #failed: (error: unknown) => void = () => {};
   #stopped = false;
+  /** The size of the next write. A larger frame is written in pieces, because each write has a deadline. */
+  #pieceBytes = PIECE_BYTES_MIN;
   #writes = 0;
   #bytesWritten = 0;
   #tookMs = 0;
@@ -246,9 +250,15 @@ export class WalWriter {
     const startBlock = this.#offset / WAL_BLOCK_BYTES;
     const bytes = this.#frame.finish({ kind, sequence, startBlock, segment });
     const sinceMs = this.#env.now();
-    const ticket = this.#watch.begin("a write of the log");
-    await segment.handle?.write(bytes, this.#offset);
-    this.#watch.end(ticket);
+    // A crash between two pieces leaves a torn frame, as a crash during one write can.
+    for (let from = 0; from < bytes.length && !this.#stopped; ) {
+      const piece = bytes.subarray(from, from + this.#pieceBytes);
+      const ticket = this.#watch.begin("a write of the log");
+      await segment.handle?.write(piece, this.#offset + from);
+      const safeBytes = this.#watch.safeBytes(piece.length, this.#watch.end(ticket));
+      this.#pieceBytes = roundUp(Math.max(PIECE_BYTES_MIN, safeBytes));
+      from += piece.length;
+    }
     // The write exceeded its deadline: the callers have been told that it failed, and that must stay true.
     if (this.#stopped) throw new Error("the log has failed");
     this.#lastWriteMs = this.#env.now();
