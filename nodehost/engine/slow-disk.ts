@@ -28,8 +28,8 @@ export interface LedReplica {
 }
 
 /**
- * The target of a transfer must be a host with a faster disk: one that had acknowledged entries which were not durable
- * here when the append was half as old as tolerated. If all disks are equally slow, no host is known to be faster, and
+ * The target of a transfer must be a host with a faster disk: one that had acknowledged most entries that were not
+ * durable here when the append was half as old as tolerated. If all disks are equally slow, no host is known to be faster, and
  * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
  * not succeed within an election timeout, the leader steps down.
  *
@@ -86,8 +86,8 @@ export class SlowDisk {
     // After a stall of this process it is not known which hosts were ahead at half of `#slowAfterMs`. If the append
     // hangs, any host that is ahead later will do.
     const hangs = ageMs > HANG_FACTOR * this.#slowAfterMs;
-    if (hangs) this.#faster = hostsAhead(all);
-    else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all) : new Set();
+    if (hangs) this.#faster = hostsAhead(all, 0);
+    else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all, 1 / 2) : new Set();
     if (this.#waitedMs <= this.#slowAfterMs) return [];
     const isConfirmed = hangs || [...this.#trials].some(({ raft }) => raft.role !== "leader" && raft.leaderId !== 0);
     return all.filter((replica) => {
@@ -142,16 +142,20 @@ export class SlowDisk {
   }
 }
 
-/** Hosts that hold durable entries of a shard led here which are not durable on this host yet. */
-function hostsAhead(replicas: Iterable<LedReplica>): Set<Target> {
-  const ahead = new Set<Target>();
+/**
+ * Hosts that have made durable more than `share` of the entries that this host leads and has not made durable yet. A host
+ * with an equally slow disk is often ahead by a few entries, because its writes end at other moments.
+ */
+function hostsAhead(replicas: Iterable<LedReplica>, share: number): Set<Target> {
+  const leads = new Map<Target, number>();
   for (const { working, raft } of replicas) {
     if (!working || raft.role !== "leader") continue;
-    const { peers, membership, durable } = raft.status();
+    const { peers, membership, durable, last } = raft.status();
     for (const { replicaId, match } of peers) {
-      const target = match > durable ? targetOf(membership, replicaId) : undefined;
-      if (target !== undefined) ahead.add(target);
+      const target = targetOf(membership, replicaId);
+      const lead = Math.max(0, match - durable) - share * (last - durable);
+      if (target !== undefined) leads.set(target, (leads.get(target) ?? 0) + lead);
     }
   }
-  return ahead;
+  return new Set([...leads].flatMap(([target, lead]) => (lead > 0 ? target : [])));
 }
