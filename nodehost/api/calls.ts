@@ -456,6 +456,14 @@ export async function completed(request: RequestState): Promise<{ readonly index
   return outcome;
 }
 
+/**
+ * The limit for the `lookup` of an embedded read. A caller without a timeout of its own may start any finite number of
+ * reads together. A lasting overload is still rejected, because new reads are refused while others wait for that long.
+ */
+export function lookupLimitOf({ deadlineMs }: RequestState, options: CallOptions | undefined): JobLimit {
+  return { deadlineMs, signal: options?.signal, isPatient: options?.timeoutMs === undefined };
+}
+
 /** The object layer asks with functions, and times and queues its queries itself. */
 function isOfObjects(replica: Replica, query: unknown): boolean {
   return typeof query === "function" && replica.holdsObjects;

@@ -40,7 +40,7 @@ import type {
 } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
-import { Calls, completed } from "./calls.js";
+import { Calls, completed, lookupLimitOf } from "./calls.js";
 import type { DataVerdict } from "./data-reader.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import { type ExportPart, exporterOf, type PinnedState, pinState, streamExport } from "./exporter.js";
@@ -536,7 +536,7 @@ export abstract class HostCalls {
     if (cold !== undefined) await cold;
     const request = this.readIndex(shardId, options);
     await completed(request);
-    return this.calls.lookupInTurn(shardId, query, { deadlineMs: request.deadlineMs, signal: options?.signal });
+    return this.calls.lookupInTurn(shardId, query, lookupLimitOf(request, options));
   }
 
   /** See `Calls.lookupInTurn`. @internal */

@@ -240,13 +240,14 @@ function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
   return raft.commit > rsm.applied || rsm.damage !== undefined || applyDelay?.isOftenLate(nowMs) === true;
 }
 
-function symptomsOf({ raft, rsm, applyDelay, lacksRoom }: Replica, nowMs: TimeMs): Symptoms {
+function symptomsOf({ raft, rsm, applyDelay, lacksRoom, isHoldingBack }: Replica, nowMs: TimeMs): Symptoms {
   return {
     applied: rsm.applied,
     lastIndex: Math.max(rsm.applied + 1, rsm.updatingTo ?? 0),
     isBehind: raft.commit > rsm.applied && !lacksRoom,
     isSnapshotting: rsm.isSnapshotting === true,
     isLeader: raft.role === "leader",
+    isHoldingBack,
     delayMs: applyDelay?.delayMs(nowMs) ?? 0,
     isOftenLate: applyDelay?.isOftenLate(nowMs) === true,
     sinceLateMs: nowMs - (applyDelay?.lastLateMs ?? Number.NEGATIVE_INFINITY),

@@ -102,8 +102,11 @@ export class Engine {
     this.slicer = new Slicer(env, silenceMaxMs(ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueries(logDb);
-    const appended = (): void => this.#turns.appended();
-    this.#wal = new WalQueue(logDb, (error) => this.fatal(error), appended);
+    const appended = (hasWaiting: boolean): void => {
+      if (hasWaiting) this.capacity.writes.wake();
+      this.#turns.appended();
+    };
+    this.#wal = new WalQueue(logDb, (error) => this.fatal(error), appended, env.now);
     const stall = new StallWatch(rttMs, env.now());
     const ready = (replica: Replica): void => this.#turns.add(replica);
     this.hosts = new HostWatch(transport);

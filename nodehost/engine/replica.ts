@@ -9,8 +9,9 @@ import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
+import { QueueWait } from "../../shared/scheduling/queue-wait.js";
 import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
-import type { WriteRefusal } from "../../shared/types/capacity.js";
+import type { CallTime, WriteRefusal } from "../../shared/types/capacity.js";
 import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
@@ -21,7 +22,7 @@ import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } f
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
 import { type Capacity, writerOf } from "./capacity/capacity.js";
-import { HeldProposals, type Proposal } from "./capacity/held-proposals.js";
+import { HeldProposals, type Obstacle, type Proposal } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
@@ -32,11 +33,17 @@ import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import { Watched, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
 import { witnessRefusal } from "./requests/proposal-queue.js";
-import { NO_REQUESTS, type RequestCounts, RequestTracker } from "./requests/request-tracker.js";
+import { NO_REQUESTS, type RequestCounts, RequestTracker, sizeInLog } from "./requests/request-tracker.js";
 import type { RequestState } from "./requests/requests.js";
 import type { SnapshotOwner } from "./snapshots/snapshot-outbox.js";
 import { type RestoreOwner, Restorer } from "./snapshots/snapshot-restorer.js";
 import { Snapshotter } from "./snapshots/snapshotter.js";
+
+/**
+ * A caller that waits only for the commit does not wait for `update`. It is held back like the others only when this many
+ * commands are not applied yet, which bounds the backlog of the state machine.
+ */
+const UNAPPLIED_COMMANDS_FREE = 1024;
 
 /** The parts of a replica, created in start.ts. `raft` and `rsm` exist before the first turn. */
 export interface ReplicaParts {
@@ -166,6 +173,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** An upper bound; see `PendingProposals.size`. */
   get openProposals(): number {
     return this.#requests?.proposals.size ?? 0;
+  }
+
+  /** True while proposals wait in front of the log. */
+  get isHoldingBack(): boolean {
+    return this.#held !== undefined && this.#held.size > 0;
   }
 
   get openReads(): number {
@@ -323,34 +335,53 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
-      tracker.overload(commands) ??
-      (tracker.applyWait.isBacklogged ? this.#checkApplyWait(request, type, commands) : undefined);
+      // A repair must not wait for a burst, and at most one membership change is in the log.
+      (type === EntryType.ConfigChange ? undefined : tracker.limitRefusal(commands));
     if (refusal !== undefined) return refusal;
-    // Commands and barriers keep their order. A membership change need not, and a repair must not wait for a burst.
-    const isBehindHeld = this.#held !== undefined && this.#held.size > 0 && type !== EntryType.ConfigChange;
-    if (isBehindHeld || !capacity.reserve(this, request, type, commands)) {
-      return this.#holdProposal({ request, type, commands, session });
-    }
+    // Commands and barriers keep their order.
+    if (this.isHoldingBack && type !== EntryType.ConfigChange)
+      return this.#holdProposal({ request, type, commands, session }, undefined);
+    const obstacle = this.#admit(request, type, commands, request.deadlineMs - request.timeoutMs);
+    if (obstacle !== undefined) return this.#holdProposal({ request, type, commands, session }, obstacle);
     this.#enqueue(request, type, commands, session);
     return undefined;
   }
 
-  /** A command cannot be taken out of the log, so this is the last moment to reject one that would be applied too late. */
-  #checkApplyWait(
-    { count, timeoutMs, notifyCommit }: RequestState,
-    type: EntryType,
-    commands: readonly Uint8Array[],
-  ): OpError | undefined {
-    // The commands of objects have run already, and a caller that waits for the commit does not wait for `update`.
-    if (type !== EntryType.Application || notifyCommit || this.holdsObjects) return undefined;
-    // The masters' own shard is exempt, and so are the empty entries that open and close sessions.
-    if (this.shardId === 0 || commands.every(({ length }) => length === 0)) return undefined;
-    // A replica that is slower than its peers is not overloaded. If its host said so, the masters would not replace it.
-    if (this.trouble !== undefined) return undefined;
-    const { applyWait, proposals } = this.#tracker;
-    const ahead = Math.max(proposals.size, this.raft.commit - this.rsm.applied);
-    const nowMs = this.#ports.env.now();
-    return applyWait.exceeds(ahead, timeoutMs, nowMs) ? applyWait.reject(count, timeoutMs, nowMs) : undefined;
+  /** False while the log is so busy that this much more would stay in it for too long. */
+  fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean {
+    const { window } = this.#tracker;
+    if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow;
+    // A shard with nothing in the log may pass the shards that have filled the host's window.
+    return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow;
+  }
+
+  /** The masters' own shard must work under any load. Without a leader, the core drops a proposal immediately. */
+  get #needsNoWindow(): boolean {
+    return this.shardId === 0 || this.raft.leaderId === 0;
+  }
+
+  /** Reserves the room for a proposal, or returns what it must wait for. */
+  #admit(request: RequestState, type: EntryType, commands: readonly Uint8Array[], nowMs: TimeMs): Obstacle | undefined {
+    if (type !== EntryType.Application) return undefined;
+    const { capacity, wal } = this.#ports;
+    const { window, proposals } = this.#tracker;
+    let bytes = 0;
+    for (const command of commands) bytes += command.length;
+    // The commands of objects have run already, and have asked before that.
+    if (!this.holdsObjects) {
+      const waitsForUpdate = !request.notifyCommit || proposals.size >= UNAPPLIED_COMMANDS_FREE;
+      const fits = waitsForUpdate
+        ? this.fitsInLog(request, commands.length, bytes, nowMs)
+        : wal.window.hasRoom(request, bytes, nowMs);
+      if (!fits) {
+        const isStalled = (window.isEmpty ? wal.window : window).isStalled(nowMs);
+        return isStalled || this.trouble !== undefined ? "stall" : "backlog";
+      }
+    }
+    if (!capacity.reserve(this, request, bytes)) return "memory";
+    window.reserve(sizeInLog(commands.length, bytes));
+    wal.window.reserve(bytes);
+    return undefined;
   }
 
   #enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
@@ -359,30 +390,26 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
-  #holdProposal(proposal: Proposal): OpError | undefined {
-    const { capacity, env } = this.#ports;
-    this.#held ??= new HeldProposals((next) => this.#submitHeld(next));
+  #holdProposal(proposal: Proposal, obstacle: Obstacle | undefined): OpError | undefined {
+    const { capacity, env, slicer } = this.#ports;
+    this.#held ??= new HeldProposals(
+      (next, nowMs) => this.#submitHeld(next, nowMs),
+      new QueueWait(slicer.calls.meter, this.shardId),
+      env.now,
+    );
     const held = this.#held;
-    const resume = (): boolean => {
-      const isWaiting = held.release(env.now());
-      // A replica that has written has lost its place among those that wait.
-      if (isWaiting) capacity.writes.wait(this, resume);
-      return isWaiting;
-    };
-    capacity.writes.wait(this, resume);
-    return held.add(proposal);
+    if (held.size === 0) capacity.writes.wait(this, () => held.release());
+    return held.add(proposal, obstacle);
   }
 
   /** Checks again, because the writes ahead of this one may have filled the heap or the disk. */
-  #submitHeld({ request, type, commands, session }: Proposal): OpError | "wait" | undefined {
-    const { capacity } = this.#ports;
+  #submitHeld({ request, type, commands, session }: Proposal, nowMs: TimeMs): OpError | Obstacle | undefined {
     if (!this.serving) return this.whyNotWorking();
     if (this.#isTurnedAway(request, type)) return this.stalledError();
-    const refusal = capacity.check(this, request, type, commands);
-    if (refusal !== undefined) return refusal;
-    if (!capacity.reserve(this, request, type, commands)) return "wait";
-    this.#enqueue(request, type, commands, session);
-    return undefined;
+    const refusal = this.#ports.capacity.check(this, request, type, commands);
+    const verdict = refusal ?? this.#admit(request, type, commands, nowMs);
+    if (verdict === undefined) this.#enqueue(request, type, commands, session);
+    return verdict;
   }
 
   read(request: RequestState): OpError | undefined {
@@ -519,6 +546,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   onRejected(sequence: number, _index: Index, code: SessionRefusal): void {
+    this.#requests?.passed(sequence);
     this.#requests?.proposals.refuse(sequence, code);
   }
 
@@ -540,6 +568,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.raft.configChangeApplied(index, membership, change);
     if (this.#requests?.isOwn(key) === true) {
       const { proposals } = this.#requests;
+      this.#requests.passed(key.sequence);
       if (refusal === undefined) proposals.arrive(key.sequence, index, { value: index });
       else proposals.fail(key.sequence, "rejected", new OpError("DL_ERR_REJECTED", refusal));
     }
@@ -689,11 +718,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   onApplied(): void {
     const { applied } = this.rsm;
     if (!this.working || applied <= this.#reportedApplied || this.isRestoring) return;
-    this.#requests?.measureApplying(applied - this.#reportedApplied, this.raft.commit > applied);
     this.#reportedApplied = applied;
     this.applyDelay?.onApplied(applied, this.#ports.env.now);
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
+    if (this.#requests?.measureWindow() === true) this.#ports.capacity.writes.wakeOne(this);
     this.#requests?.reads.release(applied);
     if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);

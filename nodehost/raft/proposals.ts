@@ -45,8 +45,8 @@ export function propose(s: RaftState, body: BlockBody): void {
 function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefined {
   if (isTransferring(s)) return "transferring";
   if (isLeaving(s)) return body.hasConfigChange ? "configChangePending" : "transferring";
-  if (s.log.busyBytes > s.busyBytesMax) return "busy";
   if (!body.hasConfigChange) {
+    if (s.log.busyBytes > s.busyBytesMax) return "busy";
     s.memoryLimited = isMemoryLimited(s);
     if (s.memoryLimited) return "busy";
   } else {

@@ -1,10 +1,11 @@
 /**
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
- * A burst and a lasting overload begin alike, so every estimate errs towards accepting: it uses the highest recent
- * throughput, and only after calls have really waited in several samples in a row. One slow call or an election therefore
- * rejects nothing. After a rejection the queue is *shedding*, and keeps a margin. Without the margin, every accepted call
- * would finish just around its deadline, and many would be applied although their callers had given up.
+ * A burst and a lasting overload begin alike, and the cost of a waiting call is not known. So no estimate alone rejects a
+ * call: calls must really have waited for most of its timeout, in several samples in a row. A burst that fits, one slow
+ * call or an election therefore rejects nothing. After a rejection the queue is *shedding*: it trusts its estimate, rejects
+ * early, and keeps a margin. Without the margin, every accepted call would finish just around its deadline, and many would
+ * be applied although their callers had given up.
  */
 import { OpError } from "../errors.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
@@ -14,13 +15,21 @@ const SAMPLE_MS = 100;
 const SAMPLES = 3;
 /** A shorter wait is normal batching, and never a reason to reject a call. */
 const WAIT_MIN_MS = 50;
-/** A new call can be rejected only while calls wait for this share of its timeout. */
-const WAITED_SHARE = 1 / 4;
+/** Unless the queue is shedding, a call can be rejected only when calls wait for this share of its timeout. */
+const PATIENCE_SHARE = 0.8;
+/** Shedding lasts for this many timeouts after the last rejection. A mild overload needs that long to fill the queue again. */
+const SHEDDING_TIMEOUTS = 1.5;
+/** While the queue is shedding, it uses the mean throughput. Each sample leaves this weight to the earlier ones. */
+const MEAN_KEPT = 0.85;
+/** While the queue is shedding, it accepts the calls that are expected to wait for at most this share of their timeout. */
+const SHEDDING_WAIT_SHARE = 1 / 2;
 /**
- * Shedding lasts for `forMs` after the last rejection. A new call may then wait for `share` of its timeout. A call runs only
- * if it has `finishes` times the usual time to finish, and `replyMs` for the answer to reach the caller.
+ * While the queue is shedding, a call runs only if this share of its timeout is left, and `SHEDDING_FINISHES` times the
+ * usual time to finish, and `REPLY_MS` for the answer to reach the caller.
  */
-const SHEDDING = { forMs: 500, share: 1 / 2, finishes: 2, replyMs: 25 };
+const SHEDDING_MARGIN = 1 / 4;
+const SHEDDING_FINISHES = 2;
+const REPLY_MS = 25;
 /** Weight of the newest measurement in the time to finish. */
 const FINISH_WEIGHT = 0.25;
 
@@ -35,12 +44,14 @@ export class QueueWait {
   #samples: readonly Sample[] = [];
   /** The lowest values of the last `SAMPLES` samples; undefined unless calls have waited in all of them. */
   #estimate: Sample | undefined;
+  #estimatedMs: TimeMs = 0;
   /** The sample in progress. It begins with a call that has waited. */
   #sinceMs: TimeMs | undefined;
   #served = 0;
   #longestWaitMs = 0;
   #finishMs = 0;
-  #shedsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
+  readonly #mean = { ms: 0, calls: 0 };
+  #rejectedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The longest timeout that was rejected while shedding. Impatient callers must not cost patient ones their burst. */
   #shedTimeoutMs = 0;
   /** Rejections share one error, because creating it costs more than a cheap call. */
@@ -64,10 +75,11 @@ export class QueueWait {
     this.#served += calls;
     this.#longestWaitMs = Math.max(this.#longestWaitMs, waitedMs);
     if (nowMs - this.#sinceMs < SAMPLE_MS) return;
-    if (this.#longestWaitMs < WAIT_MIN_MS) this.reset();
+    if (this.#longestWaitMs < WAIT_MIN_MS) this.reset(nowMs);
     else {
-      this.#addSample({ msPerCall: (nowMs - this.#sinceMs) / this.#served, longestWaitMs: this.#longestWaitMs });
+      this.#addSample(nowMs - this.#sinceMs);
       this.#beginSample(nowMs);
+      this.#estimatedMs = nowMs;
     }
   }
 
@@ -76,10 +88,15 @@ export class QueueWait {
     this.#finishMs += FINISH_WEIGHT * Math.min(tookMs - this.#finishMs, this.#finishMs + WAIT_MIN_MS);
   }
 
-  /** Call it when the queue is empty: the next backlog may consist of other calls. */
-  reset(): void {
-    if (this.#sinceMs === undefined) return;
+  /**
+   * Call it when the queue is empty: the next backlog may consist of other calls. While the queue is shedding, the estimate
+   * stays, or a whole new backlog would be accepted each time that the queue runs empty.
+   */
+  reset(nowMs: TimeMs): void {
     this.#sinceMs = undefined;
+    if (this.#samples.length === 0 || this.#sheds(this.#shedTimeoutMs, nowMs)) return;
+    this.#mean.ms = 0;
+    this.#mean.calls = 0;
     this.#samples = [];
     this.#estimate = undefined;
   }
@@ -87,22 +104,29 @@ export class QueueWait {
   /** True if a new call with `ahead` calls before it would wait for longer than its timeout allows. */
   exceeds(ahead: number, timeoutMs: number, nowMs: TimeMs): boolean {
     const estimate = this.#estimate;
-    if (estimate === undefined || estimate.longestWaitMs < WAITED_SHARE * timeoutMs) return false;
-    return ahead * estimate.msPerCall > (this.#sheds(timeoutMs, nowMs) ? SHEDDING.share : 1) * timeoutMs;
+    if (estimate === undefined || nowMs - this.#estimatedMs > SHEDDING_TIMEOUTS * timeoutMs) return false;
+    const { ms, calls } = this.#mean;
+    if (this.#sheds(timeoutMs, nowMs)) return (ahead * ms) / calls > SHEDDING_WAIT_SHARE * timeoutMs;
+    return estimate.longestWaitMs >= PATIENCE_SHARE * timeoutMs && ahead * estimate.msPerCall > timeoutMs;
   }
 
   /** True if a call has spent most of its time in the queue, and would not finish in the rest. */
   isTooLate(arrivedMs: TimeMs, deadlineMs: TimeMs, nowMs: TimeMs): boolean {
     const leftMs = deadlineMs - nowMs;
     if (nowMs - arrivedMs < Math.max(WAIT_MIN_MS, leftMs)) return false;
-    if (!this.#sheds(deadlineMs - arrivedMs, nowMs)) return leftMs <= this.#finishMs;
-    return leftMs <= SHEDDING.finishes * this.#finishMs + SHEDDING.replyMs;
+    const timeoutMs = deadlineMs - arrivedMs;
+    if (!this.#sheds(timeoutMs, nowMs)) return leftMs <= Math.min(this.#finishMs, (1 - PATIENCE_SHARE) * timeoutMs);
+    return leftMs <= Math.max(SHEDDING_MARGIN * timeoutMs, SHEDDING_FINISHES * this.#finishMs + REPLY_MS);
   }
 
   /** Counts rejected calls, and returns their error. */
   reject(calls: number, timeoutMs: number, nowMs: TimeMs): OpError {
-    this.#shedTimeoutMs = Math.max(timeoutMs, nowMs < this.#shedsUntilMs ? this.#shedTimeoutMs : 0);
-    this.#shedsUntilMs = nowMs + SHEDDING.forMs;
+    const shedTimeoutMs = this.#sheds(this.#shedTimeoutMs, nowMs) ? this.#shedTimeoutMs : 0;
+    // Callers with short timeouts must not prolong the shedding of callers with long ones.
+    if (timeoutMs >= shedTimeoutMs / 2) {
+      this.#shedTimeoutMs = Math.max(timeoutMs, shedTimeoutMs);
+      this.#rejectedMs = nowMs;
+    }
     this.#meter.addRejected(this.#shardId, calls, "host");
     this.#error ??= new OpError(
       "DL_ERR_SYSTEM_BUSY",
@@ -114,7 +138,7 @@ export class QueueWait {
 
   /** Calls with the same timeout arrive with slightly different remaining times. */
   #sheds(timeoutMs: number, nowMs: TimeMs): boolean {
-    return nowMs < this.#shedsUntilMs && timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS;
+    return nowMs - this.#rejectedMs < SHEDDING_TIMEOUTS * timeoutMs && timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS;
   }
 
   #beginSample(nowMs: TimeMs): void {
@@ -123,7 +147,10 @@ export class QueueWait {
     this.#longestWaitMs = 0;
   }
 
-  #addSample(sample: Sample): void {
+  #addSample(tookMs: number): void {
+    const sample = { msPerCall: tookMs / this.#served, longestWaitMs: this.#longestWaitMs };
+    this.#mean.ms = MEAN_KEPT * this.#mean.ms + tookMs;
+    this.#mean.calls = MEAN_KEPT * this.#mean.calls + this.#served;
     this.#samples = [...this.#samples, sample].slice(-SAMPLES);
     if (this.#samples.length < SAMPLES) return;
     this.#estimate = {

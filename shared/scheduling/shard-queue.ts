@@ -19,6 +19,8 @@ const SWEEP_MS = 50;
 export interface JobLimit {
   readonly deadlineMs: TimeMs;
   readonly signal?: AbortSignal | undefined;
+  /** The deadline only decides whether the job is accepted. After that, the job waits for as long as it takes. */
+  readonly isPatient?: boolean;
 }
 
 export interface Job {
@@ -49,7 +51,7 @@ export class ShardQueue implements SlicedQueue {
   spentMs = 0;
   rank = 0;
   readonly #slices: CallSlices;
-  /** Exists only while jobs wait, so each backlog is measured anew. */
+  /** Undefined until a job has to wait. */
   #wait: QueueWait | undefined;
   #first: Entry | undefined;
   #last: Entry | undefined;
@@ -131,7 +133,7 @@ export class ShardQueue implements SlicedQueue {
       if (this.#first !== undefined) this.#slices.wait(this);
       else {
         this.#last = undefined;
-        this.#wait = undefined;
+        this.#wait?.reset(startMs);
       }
     }
   }
@@ -178,9 +180,9 @@ export class ShardQueue implements SlicedQueue {
   #rejectIfLate(entry: Entry, nowMs: TimeMs): void {
     const { job, sinceMs, calls } = entry;
     if (job.limit === undefined || calls === 0 || job.left === 0) return;
-    const { deadlineMs, signal } = job.limit;
+    const { deadlineMs, signal, isPatient } = job.limit;
     if (signal?.aborted === true) job.reject(new OpError("DL_ERR_ABORTED"));
-    else if (this.#wait?.isTooLate(sinceMs, deadlineMs, nowMs) === true) {
+    else if (isPatient !== true && this.#wait?.isTooLate(sinceMs, deadlineMs, nowMs) === true) {
       job.reject(this.#wait.reject(job.left, deadlineMs - sinceMs, nowMs));
     } else return;
     this.#calls -= calls;

@@ -1,6 +1,6 @@
 /** What a replica accepts while its host is short of disk or memory. nodehost/engine/capacity/answer.ts decides it. */
 import { OpError } from "../errors.js";
-import type { HostId } from "./ids.js";
+import type { HostId, TimeMs } from "./ids.js";
 
 export type Accepts = "all" | WriteRefusal["accepts"];
 export type RefusalCause = WriteRefusal["cause"];
@@ -19,6 +19,12 @@ export interface WriteRefusal {
   readonly takesEntries: boolean;
 }
 
+/** The time limit of a call that wants to write. */
+export interface CallTime {
+  readonly timeoutMs: number;
+  readonly deadlineMs: TimeMs;
+}
+
 /** Says which writes a shard accepts. The object runtime checks it before it runs application code. */
 export interface ShardCapacity {
   accepts(): Accepts;
@@ -26,6 +32,8 @@ export interface ShardCapacity {
   refuse(): OpError;
   /** False if too many bytes are in flight to accept a command with arguments of this size. */
   hasRoom(bytes: number): boolean;
+  /** False while the log is so busy that an entry of this size must wait in front of it. */
+  fitsInLog(call: CallTime, bytes: number, nowMs: TimeMs): boolean;
   /** Calls `resume` whenever capacity may have been freed, until it returns false. */
   wait(resume: () => boolean): void;
 }
@@ -43,6 +51,7 @@ export const UNLIMITED: ShardCapacity = {
   accepts: () => "all",
   refuse: () => new OpError("DL_ERR_INTERNAL"),
   hasRoom: () => true,
+  fitsInLog: () => true,
   wait() {},
 };
 

@@ -199,6 +199,7 @@ export class ObjectShards {
       wasRemoved: () => false,
       lineage: () => 0,
       capacity: {
+        fitsInLog: () => true,
         hasRoom: () => this.hasRoom,
         wait: (resume) => {
           this.resume = resume;

@@ -1,4 +1,7 @@
-/** Planted bugs in the client's retries, failover and outcomes. The simulator with real clients must catch them. */
+/**
+ * Planted bugs in the client's retries, failover and outcomes, and in the hosts' admission of calls. The simulator
+ * with real clients must catch them.
+ */
 import type { Mutant } from "./mutant.js";
 
 const UNDER_LOAD = {
@@ -7,6 +10,8 @@ const UNDER_LOAD = {
 } as const;
 
 const MANY_CLIENTS = ["test/sim/system/many-clients.integration.test.ts"];
+
+const ORACLE = ["test/sim/system/load-oracle.integration.test.ts"];
 
 export const CLIENT: readonly Mutant[] = [
   {
@@ -69,9 +74,49 @@ export const CLIENT: readonly Mutant[] = [
   {
     id: "client-retries-a-lasting-overload",
     file: "shared/client/shards/attempts.ts",
-    find: "if (!mayStillSucceed && overloaded.has(",
-    replace: "if (mayStillSucceed && overloaded.has(",
+    find: "if (!mayStillSucceed && this.#isShardOverloaded)",
+    replace: "if (mayStillSucceed && this.#isShardOverloaded)",
     invariant: "with many clients, an overload is rejected only at the timeout",
     tests: MANY_CLIENTS,
+  },
+  {
+    id: "client-proposes-past-the-queue",
+    file: "shared/client/shards/attempts.ts",
+    find: "skipsOthers || wouldJumpQueue",
+    replace: "skipsOthers || (wouldJumpQueue && false)",
+    invariant: "followers forward the proposals that the leader has rejected, which are applied too late (O2)",
+    tests: ORACLE,
+  },
+  {
+    id: "admission-never-limits-the-log",
+    file: "nodehost/engine/common/log-window.ts",
+    find: "delayMs < DELAY_MS_MIN ||",
+    replace: "delayMs < 1_000 * DELAY_MS_MIN ||",
+    invariant: "commands are applied after their callers have given up (O2)",
+    tests: ORACLE,
+  },
+  {
+    id: "admission-limits-a-log-without-a-queue",
+    file: "nodehost/engine/common/log-window.ts",
+    find: "if (nowMs >= this.#limitsUntilMs) {",
+    replace: "if (nowMs < this.#limitsFromMs) {",
+    invariant: "a burst over slow flushes needs more round trips than its timeout allows (O1)",
+    tests: ORACLE,
+  },
+  {
+    id: "admission-runs-objects-into-a-full-log",
+    file: "nodehost/engine/capacity/capacity.ts",
+    find: "replica.fitsInLog(call, 1, bytes, nowMs)",
+    replace: "replica.fitsInLog(call, 1, bytes, nowMs) || true",
+    invariant: "the commands of objects are applied after their callers have given up (O2)",
+    tests: ORACLE,
+  },
+  {
+    id: "admission-takes-a-backlog-for-a-stall",
+    file: "nodehost/engine/replica.ts",
+    find: '? "stall" : "backlog"',
+    replace: '? "backlog" : "stall"',
+    invariant: "an overload of proposals is rejected only at the timeout, and operators do not see it (O3, O4)",
+    tests: ORACLE,
   },
 ].map((mutant) => ({ ...UNDER_LOAD, ...mutant }));

@@ -42,6 +42,8 @@ export interface Symptoms {
   readonly isBehind: boolean;
   readonly isSnapshotting: boolean;
   readonly isLeader: boolean;
+  /** Proposals wait in front of this replica's log. That keeps its delay short, however slow it is. */
+  readonly isHoldingBack: boolean;
   readonly delayMs: number;
   readonly isOftenLate: boolean;
   /** Time since the last late entry was applied. */
@@ -91,9 +93,9 @@ export class Diagnosis {
     return (willing.length > 0 || this.kind !== "stalled" ? willing : better).map(([id]) => id);
   }
 
-  /** The delay of a follower costs clients nothing, so it only counts when it is as long as a stall. */
-  #becomesSlow({ isOftenLate, isLeader, isSnapshotting, delayMs }: Symptoms): boolean {
-    if (!isOftenLate || isSnapshotting || delayMs < (isLeader ? LATE_MS : STALLED_MS)) return false;
+  /** The delay of a follower that keeps no caller waiting only counts when it is as long as a stall. */
+  #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: Symptoms): boolean {
+    if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;
     return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= delayMs && (voter.mayLead || !isLeader));
   }
 

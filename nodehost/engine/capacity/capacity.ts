@@ -110,6 +110,7 @@ export class Capacity {
       accepts: () => this.answerOf(replica).accepts,
       refuse: () => this.#refuse(replica, this.answerOf(replica)),
       hasRoom: (bytes) => this.#hasRoom(replica, bytes),
+      fitsInLog: (call, bytes, nowMs) => replica.fitsInLog(call, 1, bytes, nowMs),
       wait: (resume) => this.writes.wait(replica, resume),
     };
   }
@@ -144,10 +145,11 @@ export class Capacity {
   }
 
   /** Counts a request as in flight, or returns false if it must wait. Objects have asked `hasRoom` before. */
-  reserve(replica: HostedReplica, request: RequestState, type: EntryType, commands: readonly Uint8Array[]): boolean {
-    if (type !== EntryType.Application || machineOf(replica)[ONLY_DELETES] === undefined) return true;
-    let bytes = 0;
-    for (const command of commands) bytes += command.length;
+  reserve(replica: HostedReplica, request: RequestState, bytes: number): boolean {
+    if (machineOf(replica)[ONLY_DELETES] === undefined) {
+      this.writes.requeue(replica);
+      return true;
+    }
     if (writerOf(replica) === "others" && !this.#hasRoom(replica, bytes)) return false;
     this.writes.take(replica, request, bytes);
     return true;

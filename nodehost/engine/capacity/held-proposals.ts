@@ -1,55 +1,90 @@
 /**
- * The proposals of one replica that wait for the write budget (write-budget.ts), so that a burst is delayed and not
- * rejected. A held proposal has not reached the log, so every failure here has the outcome `rejected`.
+ * The proposals of one replica that wait in front of the log, so that a burst is delayed and not rejected. They wait for
+ * the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A held proposal has not
+ * reached the log, so every failure here has the outcome `rejected`.
  *
  * Invariant: proposals leave in the order of their arrival.
  */
-import type { OpError } from "../../../shared/errors.js";
+import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
+import type { QueueWait } from "../../../shared/scheduling/queue-wait.js";
 import { inFlightLimitError } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { QueuedProposal } from "../requests/requests.js";
+import type { QueuedProposal, RequestState } from "../requests/requests.js";
 
 export type Proposal = Omit<QueuedProposal, "firstSequence">;
 
+/**
+ * Why a proposal must wait:
+ * - `memory`: the writes in flight have used up the write budget.
+ * - `backlog`: the log is busy with earlier commands. Only this one is overload.
+ * - `stall`: the log makes no progress, or the replica is slower than its peers. The masters must then replace the
+ *   replica, which they would not do on an overloaded host.
+ */
+export type Obstacle = "memory" | "backlog" | "stall";
+
 /** Passes a proposal on, or returns why it cannot be. */
-type Submit = (proposal: Proposal) => OpError | "wait" | undefined;
+type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | Obstacle | undefined;
+
+/** Behind a short log, the held proposals may also take the memory that a long log would have been allowed. */
+const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
 export class HeldProposals {
   readonly #submit: Submit;
+  readonly #wait: QueueWait;
   /** Each proposal with its size in bytes, oldest first. */
   readonly #held = new Map<Proposal, number>();
   #bytes = 0;
+  #commands = 0;
   #earliestDeadlineMs: TimeMs = Number.POSITIVE_INFINITY;
+  /** What the oldest proposal last waited for. */
+  #obstacle: Obstacle = "memory";
+  /** One released proposal at a time is timed until its answer. */
+  #isTiming = false;
+  readonly #now: () => TimeMs;
 
-  constructor(submit: Submit) {
+  constructor(submit: Submit, wait: QueueWait, now: () => TimeMs) {
     this.#submit = submit;
+    this.#wait = wait;
+    this.#now = now;
   }
 
   get size(): number {
     return this.#held.size;
   }
 
-  /** Returns an error if too much is held already. */
-  add(proposal: Proposal): OpError | undefined {
-    if (this.#bytes >= LIMITS.proposalQueueBytesMax || this.size >= LIMITS.pendingRequestsMax)
-      return inFlightLimitError();
-    const bytes = proposal.commands.reduce((sum, { length }) => sum + length, 0);
+  /** Returns an error if the proposal cannot be held. `obstacle` is undefined if it only waits for earlier proposals. */
+  add(proposal: Proposal, obstacle: Obstacle | undefined): OpError | undefined {
+    const { request, commands } = proposal;
+    this.#obstacle = obstacle ?? this.#obstacle;
+    if (this.size === 0) this.#wait.reset(request.deadlineMs - request.timeoutMs);
+    const refusal = this.#refusal(request);
+    if (refusal !== undefined) return refusal;
+    const bytes = commands.reduce((sum, { length }) => sum + length, 0);
     this.#held.set(proposal, bytes);
     this.#bytes += bytes;
-    this.#earliestDeadlineMs = Math.min(this.#earliestDeadlineMs, proposal.request.deadlineMs);
-    proposal.request.onSettled(() => this.#remove(proposal));
+    this.#commands += request.count;
+    this.#earliestDeadlineMs = Math.min(this.#earliestDeadlineMs, request.deadlineMs);
+    request.onSettled(() => this.#remove(proposal));
     return undefined;
   }
 
   /** Submits as many proposals as fit. Returns true if some are still held. */
-  release(nowMs: TimeMs): boolean {
+  release(): boolean {
+    const nowMs = this.#now();
     if (nowMs >= this.#earliestDeadlineMs) this.#expire(nowMs);
     for (const proposal of this.#held.keys()) {
-      const verdict = this.#submit(proposal);
-      if (verdict === "wait") return true;
+      const { request } = proposal;
+      const arrivedMs = request.deadlineMs - request.timeoutMs;
+      const isLate = this.#obstacle === "backlog" && this.#wait.isTooLate(arrivedMs, request.deadlineMs, nowMs);
+      const verdict = isLate ? this.#overloadError(request, nowMs) : this.#submit(proposal, nowMs);
+      if (typeof verdict === "string") {
+        this.#obstacle = verdict;
+        return true;
+      }
       this.#remove(proposal);
-      if (verdict !== undefined) proposal.request.fail("rejected", verdict);
+      if (verdict !== undefined) request.fail("rejected", verdict);
+      else this.#measure(request, nowMs - arrivedMs, nowMs);
     }
     return false;
   }
@@ -58,16 +93,49 @@ export class HeldProposals {
     for (const { request } of [...this.#held.keys()]) request.fail("rejected", error);
   }
 
+  #refusal(request: RequestState): OpError | undefined {
+    const bytesMax = this.#obstacle === "memory" ? LIMITS.proposalQueueBytesMax : BACKLOG_BYTES_MAX;
+    const isFull = this.#bytes >= bytesMax || this.#commands + request.count > LIMITS.pendingRequestsMax;
+    if (this.#obstacle !== "backlog") return isFull ? inFlightLimitError() : undefined;
+    const nowMs = request.deadlineMs - request.timeoutMs;
+    const isRefused = isFull || this.#wait.exceeds(this.#commands, request.timeoutMs, nowMs);
+    return isRefused ? this.#overloadError(request, nowMs) : undefined;
+  }
+
+  #overloadError({ count, timeoutMs }: RequestState, nowMs: TimeMs): OpError {
+    return this.#wait.reject(count, timeoutMs, nowMs);
+  }
+
+  #measure(request: RequestState, waitedMs: number, nowMs: TimeMs): void {
+    this.#wait.onServed(request.count, waitedMs, nowMs);
+    if (this.#isTiming) return;
+    this.#isTiming = true;
+    request.onSettled(() => {
+      this.#isTiming = false;
+      this.#wait.onFinished(this.#now() - nowMs);
+    });
+  }
+
   #expire(nowMs: TimeMs): void {
     this.#earliestDeadlineMs = Number.POSITIVE_INFINITY;
+    let timeout: OpError | undefined;
     for (const { request } of this.#held.keys()) {
-      if (request.deadlineMs <= nowMs) request.fail("rejected", inFlightLimitError());
-      else this.#earliestDeadlineMs = Math.min(this.#earliestDeadlineMs, request.deadlineMs);
+      if (request.deadlineMs > nowMs) this.#earliestDeadlineMs = Math.min(this.#earliestDeadlineMs, request.deadlineMs);
+      else if (this.#obstacle === "backlog") request.fail("rejected", this.#overloadError(request, nowMs));
+      else if (this.#obstacle === "memory") request.fail("rejected", inFlightLimitError());
+      else {
+        const what = `earlier commands of shard ${request.shardId} are not applied yet, so this one was not proposed`;
+        timeout ??= new OpError("DL_ERR_TIMEOUT", what, { outcome: "rejected" });
+        request.fail("timeout", timeout);
+      }
     }
   }
 
   #remove(proposal: Proposal): void {
-    this.#bytes -= this.#held.get(proposal) ?? 0;
+    const bytes = this.#held.get(proposal);
+    if (bytes === undefined) return;
     this.#held.delete(proposal);
+    this.#bytes -= bytes;
+    this.#commands -= proposal.request.count;
   }
 }

@@ -1,6 +1,7 @@
 /** What this folder needs of the engine and of its replicas. */
 import type { OpError } from "../../../shared/errors.js";
-import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { CallTime } from "../../../shared/types/capacity.js";
+import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftCore, RaftStatus } from "../../raft/types.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { FullReplicaConfig } from "../common/config.js";
@@ -21,6 +22,7 @@ export interface HostedReplica {
   readonly isStateStuck: boolean;
   readonly lacksRoom: boolean;
   readonly electionTimeoutMs: number;
+  fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean;
   cannotFollowError(): OpError;
   status(): RaftStatus;
   ready(): void;

@@ -9,7 +9,7 @@ import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
 import type { HostedReplica } from "./ports.js";
 
-/** Smaller requests are not counted, which saves a listener for each. requests/admission.ts bounds their number. */
+/** Smaller requests are not counted, which saves a listener for each. `LIMITS.pendingRequestsMax` bounds their number. */
 const COUNTED_BYTES_MIN = 4 * 1024;
 
 export interface BudgetSource {
@@ -47,8 +47,8 @@ export class WriteBudget {
 
   /** Counts the bytes until the request ends. */
   take(replica: HostedReplica, request: RequestState, bytes: number): void {
+    this.requeue(replica);
     if (bytes < COUNTED_BYTES_MIN) return;
-    this.#waiting.delete(replica);
     this.#add(replica, bytes);
     request.onSettled(() => {
       this.#add(replica, -bytes);
@@ -57,13 +57,25 @@ export class WriteBudget {
     });
   }
 
-  /** Calls `resume` whenever there may be room, until the replica writes or `resume` returns false. */
+  /** Calls `resume` whenever there may be room, in this budget or in the log, until `resume` returns false. */
   wait(replica: HostedReplica, resume: () => boolean): void {
     this.#waiting.set(replica, resume);
   }
 
+  /** A replica that has written moves behind the others that wait, so that they take turns. */
+  requeue(replica: HostedReplica): void {
+    const resume = this.#waiting.size > 1 ? this.#waiting.get(replica) : undefined;
+    if (resume === undefined) return;
+    this.#waiting.delete(replica);
+    this.#waiting.set(replica, resume);
+  }
+
   wake(): void {
-    for (const [replica, resume] of this.#waiting) if (!resume()) this.#waiting.delete(replica);
+    if (this.#waiting.size > 0) for (const replica of [...this.#waiting.keys()]) this.wakeOne(replica);
+  }
+
+  wakeOne(replica: HostedReplica): void {
+    if (this.#waiting.get(replica)?.() === false) this.#waiting.delete(replica);
   }
 
   #add(replica: HostedReplica, bytes: number): void {

@@ -8,9 +8,10 @@
  * - After any other failure nothing is written any more.
  */
 import { isOpError, OpError } from "../../../shared/errors.js";
-import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { HasRoom, LogRoom } from "../../logdb/types.js";
+import { LogWindow } from "./log-window.js";
 
 export interface AppendOptions {
   /** Called instead of `durable` if the append failed for good, or if `refuseWhenFull` applies. */
@@ -21,7 +22,7 @@ export interface AppendOptions {
 
 /**
  * An append takes no further replica once its entries have this size. Each replica bounds its own entries, but those of
- * all together could exceed the largest frame of the log, or take longer to write than the log waits.
+ * all together could exceed the largest frame of the log.
  */
 export const APPEND_BYTES = 32 * 1024 * 1024;
 
@@ -88,6 +89,8 @@ class Waiting implements ReplicaKey {
 /** The updates of one append, by replica, in the order in which replicas came. */
 class Batch {
   readonly list: Waiting[] = [];
+  /** When this batch is durable, so is everything up to this position of the window. 0 if it is only a part. */
+  position = 0;
   readonly #shards = new Map<ShardId, Waiting>();
 
   add(update: LogUpdate, asked: Asked): void {
@@ -188,20 +191,32 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 }
 
 export class WalQueue {
+  /** Measures entries from the turn that adds them until they are durable. */
+  readonly window = new LogWindow();
+  readonly #now: () => TimeMs;
   readonly #logDb: Pick<LogDb, "append"> & HasRoom;
   readonly #onError: (error: unknown) => void;
-  readonly #onSettled: () => void;
+  readonly #onSettled: (hasWaiting: boolean) => void;
   #waiting = new Batch();
   #inFlight = false;
   #idle: (() => void)[] = [];
   #failure: { readonly error: unknown } | undefined;
   #diskFull = false;
+  /** The size of the entries that were added since the last `start`, and the number of calls of `start` that had any. */
+  #addedBytes = 0;
+  #position = 0;
 
   /**
    * `onError` is called once, when an append has failed for any reason other than a full disk. `onSettled` is called
-   * after each append, when its replicas have been notified.
+   * after each append, when its replicas have been notified. It learns whether commands wait for room in `window`.
    */
-  constructor(logDb: Pick<LogDb, "append"> & HasRoom, onError: (error: unknown) => void, onSettled = (): void => {}) {
+  constructor(
+    logDb: Pick<LogDb, "append"> & HasRoom,
+    onError: (error: unknown) => void,
+    onSettled: (hasWaiting: boolean) => void = () => {},
+    now: () => TimeMs = () => 0,
+  ) {
+    this.#now = now;
     this.#logDb = logDb;
     this.#onError = onError;
     this.#onSettled = onSettled;
@@ -228,10 +243,14 @@ export class WalQueue {
       return;
     }
     this.#waiting.add(update, { durable, options });
+    this.#addedBytes += entryBytesOf(update);
   }
 
   /** Starts the next append if none is in progress and updates are waiting. */
   start(): void {
+    this.window.unreserve();
+    if (this.#addedBytes > 0) this.window.enter(++this.#position, this.#addedBytes, this.#now());
+    this.#addedBytes = 0;
     if (this.#diskFull) return;
     this.#append();
   }
@@ -264,10 +283,13 @@ export class WalQueue {
     if (this.#inFlight || this.#failure !== undefined) return;
     if (this.#waiting.list.length === 0) {
       this.#diskFull = false;
+      // The window may still count updates that were discarded or refused.
+      if (!this.window.isEmpty) this.window.forget(0, this.#position);
       return;
     }
     const batch = this.#waiting;
     this.#waiting = batch.cut();
+    if (this.#waiting.list.length === 0) batch.position = this.#position;
     this.#write(batch, true);
   }
 
@@ -311,9 +333,10 @@ export class WalQueue {
   #settled(batch: Batch, isRegular = true): void {
     this.#inFlight = false;
     if (isRegular) this.#diskFull = false;
+    const hasWaiting = this.window.leave(batch.position, this.#now);
     for (const waiting of batch.list) waiting.settled();
-    this.#onSettled();
-    this.start();
+    this.#onSettled(hasWaiting);
+    if (!this.#diskFull) this.#append();
     this.#release();
   }
 

@@ -26,8 +26,6 @@ export class PendingProposals {
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;
   /** Sequence after the last command whose request waits for its commit. */
   #notifyBefore = 0;
-  /** Number of commands applied so far. */
-  answered = 0;
   /** Sequence of the last applied command whose request awaits transfers. No earlier command may be submitted again. */
   lastOrdered = 0;
 
@@ -44,10 +42,6 @@ export class PendingProposals {
   /** Number of open commands. An upper bound: it includes completed ones between open ones. */
   get size(): number {
     return this.#nextSequence - this.#firstSequence;
-  }
-
-  get oldest(): RequestState | undefined {
-    return this.#slots[this.#head];
   }
 
   /** True if an open request may be waiting for a commit notification. */
@@ -86,7 +80,6 @@ export class PendingProposals {
   arrive(sequence: number, index: Index, result: Result): void {
     const request = this.#take(sequence);
     if (request === undefined) return;
-    this.answered += 1;
     if (request.awaitsTransfer) this.lastOrdered = sequence;
     request.arrive(sequence - request.firstSequence, index, result);
   }

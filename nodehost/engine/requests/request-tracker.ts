@@ -15,16 +15,15 @@ import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { BlockBody, EntryBlock } from "../../../shared/raft/block.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
-import { QueueWait } from "../../../shared/scheduling/queue-wait.js";
 import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import type { Dropped, RaftCore, ReadState } from "../../raft/types.js";
 import { plainEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
+import { LogWindow } from "../common/log-window.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { LatencyProbe } from "../common/request-latency.js";
-import { Admission } from "./admission.js";
 import { LeaderRequests } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { formOf, ProposalQueue } from "./proposal-queue.js";
@@ -70,22 +69,30 @@ export const NO_REQUESTS: RequestCounts = {
   freshMs: Number.NEGATIVE_INFINITY,
 };
 
+/** The work of applying a small command counts like this many bytes. */
+const COMMAND_BYTES = 1024;
+
+/** The size of commands in the window of their replica. */
+export function sizeInLog(count: number, bytes: number): number {
+  return count * COMMAND_BYTES + bytes;
+}
+
 export class RequestTracker implements RequestCounts {
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
   readonly leading: LeaderRequests;
-  /** The wait of commands for the state machine. */
-  readonly applyWait: QueueWait;
+  /** Measures commands from their proposal until they are applied, even if their requests have timed out before. */
+  readonly window = new LogWindow();
   droppedProposals: number;
   droppedReads: number;
   readonly #owner: RequestOwner;
   readonly #ports: TrackerPorts;
   readonly #meter: OverloadMeter;
   readonly #probe: LatencyProbe;
-  readonly #admission: Admission;
   readonly #handed: ProposalTerms;
-  #waitedMs = 0;
+  /** The sequence of the last own entry that was applied. */
+  #lastApplied = 0;
   /** Undefined until a proposal meets a leader transfer. */
   #waiting: WaitingProposals | undefined;
   /** True while queued reads wait for the next leader. */
@@ -99,7 +106,6 @@ export class RequestTracker implements RequestCounts {
     this.#owner = owner;
     this.#ports = ports;
     this.#meter = meter;
-    this.applyWait = new QueueWait(meter, owner.shardId);
     this.proposals = new PendingProposals(nextSequence);
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
@@ -109,7 +115,6 @@ export class RequestTracker implements RequestCounts {
     this.droppedReads = counts.droppedReads;
     this.#probe = new LatencyProbe(ports.latency, ports.env.now);
     this.#handed = new ProposalTerms(nextSequence);
-    this.#admission = new Admission({ proposals: this.proposals, now: ports.env.now });
   }
 
   get nextSequence(): number {
@@ -188,30 +193,17 @@ export class RequestTracker implements RequestCounts {
     return undefined;
   }
 
-  /** The error if these commands could not be answered in time, or undefined. */
-  overload(commands: readonly Uint8Array[]): OpError | undefined {
+  /** The error if these commands would exceed the memory limits of the replica, or undefined. */
+  limitRefusal(commands: readonly Uint8Array[]): OpError | undefined {
     if (this.#waitingCount > 0 && this.#waitingCount + commands.length > LIMITS.pendingRequestsMax) {
       return new OpError("DL_ERR_SYSTEM_BUSY", `${this.#waitingCount} commands wait for a leader transfer`);
     }
-    const refusal = this.#admission.refusal(commands, this.queue.bytes + (this.#waiting?.bytes ?? 0));
+    const { size } = this.proposals;
+    const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
+    if (!isQueueFull && size + commands.length <= LIMITS.pendingRequestsMax) return undefined;
     // The rejections of a stalled or slow replica are no overload: the masters must replace it.
-    if (refusal !== undefined && this.#owner.trouble === undefined)
-      this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
-    return refusal;
-  }
-
-  /** Called after entries were applied. Without a backlog, commands wait for the network or the disk, not in a queue. */
-  measureApplying(entries: number, hasBacklog: boolean): void {
-    if (!hasBacklog) {
-      this.applyWait.reset();
-      this.#waitedMs = 0;
-      return;
-    }
-    const { oldest } = this.proposals;
-    const nowMs = this.#ports.env.now();
-    // Without an open command, all were rejected or have timed out, and the wait is that of the last one.
-    if (oldest !== undefined) this.#waitedMs = nowMs - (oldest.deadlineMs - oldest.timeoutMs);
-    this.applyWait.onServed(entries, this.#waitedMs, nowMs);
+    if (this.#owner.trouble === undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
+    return new OpError("DL_ERR_SYSTEM_BUSY", isQueueFull ? "the queue is full" : `${size} requests are open`);
   }
 
   /** The reason for refusing a read, or undefined. */
@@ -233,7 +225,7 @@ export class RequestTracker implements RequestCounts {
 
   /** Passes all queued proposals to the core, except those that must wait for a leader transfer. */
   proposeAll(nowMs: TimeMs): void {
-    this.#admission.look(nowMs);
+    this.window.unreserve();
     this.#pack(this.#waitingCount > 0 || this.#mustWait(nowMs), nowMs);
   }
 
@@ -335,6 +327,7 @@ export class RequestTracker implements RequestCounts {
     const { sequence } = body.firstKey;
     this.#probe.proposed(sequence, nowMs);
     this.#handed.note(raft.term, sequence + body.count);
+    this.window.enter(sequence + body.count - 1, sizeInLog(body.count, body.bytes.length), nowMs);
     raft.propose(body, nowMs);
   }
 
@@ -350,6 +343,17 @@ export class RequestTracker implements RequestCounts {
   /** Called when the state machine has applied the command. */
   answered(sequence: number): void {
     this.#probe.answered(sequence);
+    this.#lastApplied = sequence;
+  }
+
+  /** Like `answered`, for an entry that `update` does not see: a membership change, or a command that its session refuses. */
+  passed(sequence: number): void {
+    this.#lastApplied = sequence;
+  }
+
+  /** Called after entries were applied. See `LogWindow.leave`. */
+  measureWindow(): boolean {
+    return this.window.leave(this.#lastApplied, this.#ports.env.now);
   }
 
   committed(blocks: readonly EntryBlock[]): void {
@@ -363,12 +367,14 @@ export class RequestTracker implements RequestCounts {
   applied(term: Term): void {
     const lost = this.#handed.applied(term);
     if (lost === undefined) return;
+    this.window.forget(lost.firstSequence, lost.firstSequence + lost.count - 1);
     this.proposals.drop(lost.firstSequence, lost.count, dropError("leaderChanged"), (...kept) => this.#keep(...kept));
   }
 
   /** A snapshot replaced entries that were not applied here. */
   skipped(): void {
     this.#handed.skipped();
+    this.window.forget(0, Number.POSITIVE_INFINITY);
     // Their outcome may never be known, so later proposals must not wait for it.
     for (const request of this.proposals.open()) request.resubmittable = undefined;
   }
@@ -388,6 +394,7 @@ export class RequestTracker implements RequestCounts {
     this[kind === "readIndex" ? "droppedReads" : "droppedProposals"] += count;
     const error = dropError(reason, reason === "noLeader" ? this.#owner.waiting : "");
     const nowMs = this.#ports.env.now();
+    if (kind !== "readIndex") this.window.forget(firstKey.sequence, firstKey.sequence + count - 1);
     if (kind === "readIndex") {
       const isLeaderChange = reason === "leaderChanged" || (reason === "noLeader" && this.#isElectingSuccessor(nowMs));
       reads.drop(firstKey.sequence, error, isLeaderChange);

@@ -84,9 +84,10 @@ interface Command {
 export interface Arrival {
   readonly recipient: Recipient;
   readonly signal: AbortSignal | undefined;
-  /** The shard's time. The other two are of the monotonic clock. */
+  /** The shard's time. The other times are of the monotonic clock. */
   readonly timeMs: number;
   readonly arrivedMs: number;
+  readonly timeoutMs: number;
   readonly deadlineMs: number;
 }
 
@@ -186,7 +187,8 @@ export class Executor {
   /** Reads the clocks once for all commands that `add` gets in this turn. */
   arrival(recipient: Recipient, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): Arrival {
     const arrivedMs = this.#replica.env.now();
-    return { recipient, signal, timeMs: shardTime(this.#replica), arrivedMs, deadlineMs: arrivedMs + timeoutMs };
+    const timeMs = shardTime(this.#replica);
+    return { recipient, signal, timeMs, arrivedMs, timeoutMs, deadlineMs: arrivedMs + timeoutMs };
   }
 
   /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its end. */
@@ -205,18 +207,21 @@ export class Executor {
     }
     const command = { call, id, method, binding: bindingOf(call, id, arrival.timeMs) };
     const queue = this.#queueOf(call);
-    if (this.#openCount === 0) this.#wait.reset();
+    if (this.#openCount === 0) this.#wait.reset(arrival.arrivedMs);
     else if (this.#wait.isBacklogged) this.#checkWait(queue, command, arrival);
     this.#enqueue(queue, command, arrival, position);
   }
 
   /** Throws if the command would wait for too long. Objects take turns, so a quiet one does not wait for a hot one. */
-  #checkWait({ waiting }: Queue, { call, id }: Command, { arrivedMs, deadlineMs }: Arrival): void {
+  #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: Arrival): void {
     const ahead = Math.min(this.#openCount, (waiting.length + 1) * (this.#ready.length + this.#proposed.length));
-    if (!this.#wait.exceeds(ahead, deadlineMs - arrivedMs, arrivedMs)) return;
-    // The retry of a command that was applied only fetches its stored answer.
-    if (typeof this.#replica.machine.answers.find(id, call.caller ?? "") === "object") return;
-    throw this.#wait.reject(1, deadlineMs - arrivedMs, arrivedMs);
+    if (!this.#wait.exceeds(ahead, timeoutMs, arrivedMs) || this.#wasApplied(command)) return;
+    throw this.#wait.reject(1, timeoutMs, arrivedMs);
+  }
+
+  /** The retry of a command that was applied only fetches its stored answer, so it is never rejected for overload. */
+  #wasApplied({ call, id }: Command): boolean {
+    return typeof this.#replica.machine.answers.find(id, call.caller ?? "") === "object";
   }
 
   /**
@@ -337,16 +342,26 @@ export class Executor {
     const now = shardTime(this.#replica);
     let groups: Group[] = [];
     let bytes = 0;
+    let isLogBusy = false;
     for (const queue of ready) {
+      if (isLogBusy) {
+        this.#ready.push(queue);
+        continue;
+      }
       this.#clockMs = env.now();
       if (this.#clockMs > endMs) {
         this.#runSoon(queue);
         continue;
       }
-      const next = this.#accepts === "nothing" ? undefined : queue.waiting.find(isOpen);
-      if (next !== undefined && !capacity.hasRoom(bytes + argumentBytesOf(next))) {
-        this.#ready.push(queue);
-        continue;
+      const next = this.#accepts === "nothing" ? undefined : this.#nextOf(queue);
+      if (next !== undefined) {
+        const withNext = bytes + argumentBytesOf(next);
+        // No later object may pass, or calls with more time left would starve this one.
+        isLogBusy = !capacity.fitsInLog(next.arrival, withNext, this.#clockMs);
+        if (isLogBusy || !capacity.hasRoom(withNext)) {
+          this.#ready.push(queue);
+          continue;
+        }
       }
       const group = this.#runUnlessDamaged(queue, now, endMs);
       if (group === undefined) {
@@ -363,6 +378,15 @@ export class Executor {
     }
     if (groups.length > 0) this.#propose(groups, now);
     if (this.#ready.length > 0) capacity.wait(this.#schedule);
+  }
+
+  /** The first command or task of an object that is still worth running. */
+  #nextOf({ waiting }: Queue): Pending | undefined {
+    for (const pending of waiting) {
+      const { work, open } = pending;
+      if (open && !("call" in work && this.#rejectIfLate(pending, work))) return pending;
+    }
+    return undefined;
   }
 
   #refuseWaiting(queue: Queue, error: OpError): void {
@@ -409,7 +433,7 @@ export class Executor {
         else this.#defer(queue.waiting.slice(taken - 1), undefined);
         continue;
       }
-      if ("call" in work && this.#rejectIfLate(pending)) continue;
+      if ("call" in work && this.#rejectIfLate(pending, work)) continue;
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, batch, pending) : this.#runTask(work, batch);
       this.#timeRun(pending, env.now());
@@ -422,11 +446,11 @@ export class Executor {
   }
 
   /** A command that ran now would be applied after its caller had given up. */
-  #rejectIfLate(pending: Pending): boolean {
+  #rejectIfLate(pending: Pending, command: Command): boolean {
     // Without a host, as in `TestObjects`, the clock jumps and calls do not time out.
     if (this.#replica.slices === undefined) return false;
     const { arrivedMs, deadlineMs } = pending.arrival;
-    if (!this.#wait.isTooLate(arrivedMs, deadlineMs, this.#clockMs)) return false;
+    if (!this.#wait.isTooLate(arrivedMs, deadlineMs, this.#clockMs) || this.#wasApplied(command)) return false;
     this.#settle(pending, this.#wait.reject(1, deadlineMs - arrivedMs, this.#clockMs));
     return true;
   }
@@ -679,10 +703,6 @@ export class Executor {
       if (this.#openCount > 0) this.#sweepLater();
     });
   }
-}
-
-function isOpen({ open }: Pending): boolean {
-  return open;
 }
 
 function argumentBytesOf({ work }: Pending): number {

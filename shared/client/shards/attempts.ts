@@ -241,7 +241,9 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     const host = hosts[i];
     // Other hosts would only forward to the same busy leader. But they can answer a query, so the last round asks them.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
-    if (host === undefined || skipsOthers) {
+    // A proposal that a follower forwards would pass the queue in front of the leader's log, and make that log too long.
+    const wouldJumpQueue = this.#isBusy && this.#wasOverloaded && this.#attempt.method === undefined;
+    if (host === undefined || skipsOthers || wouldJumpQueue) {
       this.#endRound(hosts, i, leftMs);
       return;
     }
@@ -329,7 +331,9 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     // Avoiding a healthy leader after a very short attempt would send the next calls to followers, which reject them.
     const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= GRACE_MS;
     this.#isSuspect ||= this.#wasHeld;
-    if (isLate) this.#hosts.onTimeout(this.#shardId, address);
+    // Under overload, a proposal through another host would only pass the queue in front of the same log.
+    const isQueued = this.#attempt.method === undefined && (this.#wasOverloaded || (isLate && this.#isShardOverloaded));
+    if (isLate && !isQueued) this.#hosts.onTimeout(this.#shardId, address);
     if (this.#mayRetry(error)) return true;
     this.#reject(error);
     return false;
@@ -360,11 +364,14 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   }
 
   #onOverloaded(error: OpError): void {
-    const { overloaded, env } = this.#hosts;
     // An abandoned attempt may still be answered, and the first forwarded one did not have the call's whole time.
     const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
     this.#wasOverloaded = true;
-    if (!mayStillSucceed && overloaded.has(this.#shardId, this.#timeoutMs, env.now())) this.#overload = error;
+    if (!mayStillSucceed && this.#isShardOverloaded) this.#overload = error;
+  }
+
+  get #isShardOverloaded(): boolean {
+    return this.#hosts.overloaded.has(this.#shardId, this.#timeoutMs, this.#hosts.env.now());
   }
 
   #pause(): void {

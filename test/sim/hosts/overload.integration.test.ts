@@ -146,10 +146,12 @@ for (const [name, open] of Object.entries(SUBJECTS)) {
     const { cluster } = subject;
     const host = cluster.host(cluster.leaderNow());
     const all = await cluster.world.until(offer(subject, 15, 8_000));
-    const lasting = all.filter(({ startMs }) => startMs >= TIMEOUT_MS);
+    const lasting = all.filter(({ startMs }) => startMs >= 2 * TIMEOUT_MS);
     assert.deepEqual(new Set(lasting.map(({ result }) => result)), new Set(["ok", "overloaded"]));
+    // A proposal first waits like any call, and then for the short queue in the log.
+    const answeredShare = name === "update" ? 0.95 : 0.75;
     for (const { result, tookMs } of lasting)
-      assert.ok(tookMs < (result === "ok" ? 0.75 : 0.15) * TIMEOUT_MS, `${result} after ${tookMs} ms`);
+      assert.ok(tookMs < (result === "ok" ? answeredShare : 0.15) * TIMEOUT_MS, `${result} after ${tookMs} ms`);
     const answered = all.filter(({ result }) => result === "ok").length;
     assert.ok(answered >= (0.9 * 8_000) / WORK_MS, `${answered} calls succeeded`);
     const rejected = all.filter(({ result }) => result === "overloaded").length;

@@ -18,7 +18,8 @@ export interface ModelStream {
   travelMs(open: number): number;
 }
 
-export type Discipline = "firstComeFirstServed" | "roundRobin";
+export const DISCIPLINES = ["firstComeFirstServed", "roundRobin"] as const;
+type Discipline = (typeof DISCIPLINES)[number];
 
 interface ModelCall {
   readonly stream: ModelStream;
@@ -49,7 +50,7 @@ export function longestLatencies(streams: readonly ModelStream[], discipline: Di
   const flows = new Map<string, ModelCall[]>();
   let answersMs: number[] = [];
   let waiting = 0;
-  for (let nowMs = 0; waiting + future.length > 0; ) {
+  for (let nowMs = Number.NEGATIVE_INFINITY; waiting + future.length > 0; ) {
     if (waiting === 0) nowMs = Math.max(nowMs, future.at(-1)?.startMs ?? 0);
     for (let call = future.at(-1); call !== undefined && call.startMs <= nowMs; call = future.at(-1)) {
       const { flow, startMs } = call;

@@ -5,7 +5,7 @@
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { defined } from "../../../shared/assert.js";
 import type { Random } from "../../../shared/env/env.js";
-import { longestLatencies, type ModelStream } from "./load-model.js";
+import { DISCIPLINES, longestLatencies, type ModelStream } from "./load-model.js";
 import type { Resources } from "./load-resources.js";
 import type { CallKind, CallSpec } from "./load-run.js";
 
@@ -52,6 +52,8 @@ const FAST: Resources = {
 };
 /** The model queues must answer every call within this share of its timeout. */
 const ORDINARY_SHARE = 0.8;
+/** The streams are also modelled this far apart, so that none is quick only because it just misses another. */
+const SHIFTS_MS = [0, -130, 130, -470, 470, -1_100, 1_100];
 /** What a command adds to its padding in the log: its key and id, and for an object its state. */
 const ENVELOPE_BYTES = 300;
 /** These keep a run near one second of CPU time. */
@@ -59,7 +61,7 @@ const STREAM_CALLS_MAX = 1_200;
 const STREAM_BYTES_MAX = 9_000_000;
 /** Calls of an open loop arrive in groups, this far apart. */
 const ARRIVAL_MS = 20;
-/** The documented window of a shard on a host's call streams. More calls wait for a further round trip. */
+/** The documented window of a shard, which the host's clients share. More calls wait for a further round trip. */
 const CLIENT_WINDOW = { calls: 512, bytes: 4 * 1024 * 1024 };
 
 class Dice {
@@ -142,13 +144,13 @@ function batchMsOf({ flushMs, logBytesPerSecond }: Resources): number {
   return Number.isFinite(logBytesPerSecond) ? flushMs : 0;
 }
 
-function modelOf(stream: Omit<Stream, "timeoutMs">, resources: Resources): ModelStream {
+function modelOf(stream: Omit<Stream, "timeoutMs">, resources: Resources, allClients: number): ModelStream {
   const { kind, bytes, clients, count, keys } = stream;
   const { flushMs, linkRttMs, clientRttMs } = resources;
   // A flush may have begun just before the entry arrives.
   const commitMs = linkRttMs + 2 * flushMs + 10;
-  const windowCalls =
-    clients === 0 ? Number.POSITIVE_INFINITY : Math.min(CLIENT_WINDOW.calls, CLIENT_WINDOW.bytes / bytes);
+  const ownCalls = Math.min((CLIENT_WINDOW.calls * clients) / allClients, CLIENT_WINDOW.bytes / bytes);
+  const windowCalls = clients === 0 ? Number.POSITIVE_INFINITY : ownCalls;
   // A cold client first connects, and may ask a follower before the leader.
   const connectMs = clients === 0 ? 0 : 6 * clientRttMs + linkRttMs;
   // The commands of an object wait until its earlier ones are committed.
@@ -166,19 +168,22 @@ function modelOf(stream: Omit<Stream, "timeoutMs">, resources: Resources): Model
 export function drawOrdinary(seed: number): Workload {
   const dice = new Dice(seed);
   const bottleneck = dice.any(...BOTTLENECKS);
-  const latencies = {
+  const delays = {
     flushMs: dice.any(0, 0, 0, 20, 200, 350),
     linkRttMs: dice.any(2, 2, 30, 150),
     clientRttMs: dice.any(0, 0, 60),
   };
   const bytesPerSecond = bottleneck === "link" ? 8_000_000 : dice.any(600_000, 2_400_000);
-  const resources = withBandwidth({ ...FAST, ...latencies }, bottleneck, bytesPerSecond);
+  const resources = withBandwidth({ ...FAST, ...delays }, bottleneck, bytesPerSecond);
   const drawn = Array.from({ length: dice.any(1, 2, 2, 3) }, () => drawStream(dice, bottleneck, resources));
-  const models = drawn.map((stream) => modelOf(stream, resources));
-  const inOrder = longestLatencies(models, "firstComeFirstServed", batchMsOf(resources));
-  const inTurns = longestLatencies(models, "roundRobin", batchMsOf(resources));
+  const allClients = drawn.reduce((sum, { clients }) => sum + clients, 0);
+  const models = drawn.map((stream) => modelOf(stream, resources, allClients));
+  const latencies = (models.length === 1 ? [0] : SHIFTS_MS).flatMap((shiftMs) => {
+    const shifted = models.map((model, i) => ({ ...model, startsMs: model.startsMs.map((ms) => ms + i * shiftMs) }));
+    return DISCIPLINES.map((discipline) => longestLatencies(shifted, discipline, batchMsOf(resources)));
+  });
   const streams = drawn.map((stream, i) => {
-    const leastMs = Math.max(inOrder[i] ?? 0, inTurns[i] ?? 0) / ORDINARY_SHARE;
+    const leastMs = Math.max(...latencies.map((longestMs) => longestMs[i] ?? 0)) / ORDINARY_SHARE;
     return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * dice.any(1, 1, 1, 1, 2))) };
   });
   return { bottleneck, resources, shards: dice.any(1, 1, 1, 3), isWarm: dice.any(true, false), streams };

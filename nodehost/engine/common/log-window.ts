@@ -1,0 +1,172 @@
+/**
+ * Limits the time that commands spend in the log. A command cannot be taken out of the log, so a backlog must wait in
+ * front of it, where commands can still be rejected without effect. The only signal is how long entries take, whatever
+ * the cause is: the disk, a link, or the state machine. Each replica has a window for the way from proposal to answer,
+ * and each host has one for the writes to its log, which all its shards share.
+ *
+ * A long delay can be a queue or a distance, such as a slow flush. Holding commands back shortens only a queue, and over
+ * a distance it would cost throughput. So the window knows the base delay, which entries need without a queue, and
+ * limits nothing until entries take several times as long.
+ *
+ * Invariants:
+ * - An empty log accepts any command, so none is too large.
+ * - A log that makes no progress still accepts a command now and then, because its entries may have been lost.
+ */
+import type { CallTime } from "../../../shared/types/capacity.js";
+import type { TimeMs } from "../../../shared/types/ids.js";
+
+/** The time that a queue in the log may take. It keeps heartbeats, membership changes and other shards responsive. */
+const TARGET_MS = 1_000;
+/** A caller with a short timeout is held back after this share of it, but never because of a delay below `DELAY_MS_MIN`. */
+const TIMEOUT_SHARE = 1 / 4;
+const DELAY_MS_MIN = 100;
+/** An entry waits for the flush in progress and for its own, so up to twice the base delay is no queue yet. */
+const QUEUE_FACTOR = 4;
+/** With fewer base delays in the log, the bottleneck would be idle while entries and answers travel. */
+const PIPELINE_FACTOR = 2.5;
+/** If each batch has a fixed cost, such as a flush, a log of this many times that cost loses 5 % of the throughput. */
+const BATCHING_FACTOR = 40;
+/** The log may need this share of the time that a caller has left. The rest covers errors of the estimate. */
+const SAFE_SHARE = 0.8;
+/** Growth of the limit per round trip. Storage that buffers writes is very fast until its buffer is full. */
+const GROWTH_MAX = 3;
+/** A queue keeps the throughput at its maximum. If it falls by this factor, the delay is not that of a queue. */
+const THROUGHPUT_DROP = 4;
+
+/** Entries that entered the log together. */
+interface Batch {
+  readonly position: number;
+  readonly size: number;
+  /** The size of the log, including this batch, when it entered. */
+  readonly ahead: number;
+  readonly enteredMs: TimeMs;
+  /** When the log began to work on `ahead`. */
+  readonly beganMs: TimeMs;
+}
+
+export class LogWindow {
+  /** When a batch last left the log, or entered an empty one. */
+  #progressMs: TimeMs = 0;
+  #batches: Batch[] = [];
+  #size = 0;
+  /** The size of the accepted commands that will enter in the next turn. */
+  #reserved = 0;
+  /** The last measurement: the log worked off `#measuredSize` in `#measuredMs`. */
+  #measuredSize = 0;
+  #measuredMs = 1;
+  /** The base delay, and the size of the log when it was measured. */
+  #baseMs = Number.POSITIVE_INFINITY;
+  #baseSize = 0;
+  /** The highest throughput since the base delay last rose. */
+  #bestPerMs = Number.MIN_VALUE;
+  /** The earliest deadline that was accepted since the last progress. Later commands share its flush, and delay it. */
+  #urgentMs: TimeMs = Number.POSITIVE_INFINITY;
+  #hasRefused = false;
+  #limitsFromMs: TimeMs = 0;
+  #limitsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
+
+  get isEmpty(): boolean {
+    return this.#size + this.#reserved === 0;
+  }
+
+  /** True if nothing has left the log for much longer than a full log needs. */
+  isStalled(nowMs: TimeMs): boolean {
+    return nowMs - this.#progressMs > GROWTH_MAX * Math.max(TARGET_MS / 2, this.#measuredMs);
+  }
+
+  /** False if the command must wait. `stretch` enlarges the limit for this command. */
+  hasRoom({ timeoutMs, deadlineMs }: CallTime, size: number, nowMs: TimeMs, stretch = 1): boolean {
+    if (nowMs >= this.#limitsUntilMs) {
+      const delayMs = nowMs - (this.#batches[0]?.enteredMs ?? nowMs);
+      if (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs)) return true;
+      this.#limitsFromMs = nowMs;
+    }
+    const urgentMs = Math.min(this.#urgentMs, deadlineMs);
+    const allowedMs = Math.min(SAFE_SHARE * (urgentMs - nowMs), stretch * this.#wantedMs(deadlineMs - nowMs));
+    const limit = this.#measuredSize * Math.min(stretch * GROWTH_MAX, allowedMs / this.#measuredMs);
+    const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
+    if (fits) this.#urgentMs = urgentMs;
+    if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
+    // Once commands wait, a moment with a short delay must not let all of them in.
+    this.#limitsUntilMs = nowMs + TARGET_MS;
+    this.#hasRefused = true;
+    return false;
+  }
+
+  /** Counts an accepted command until `unreserve`, which the turn calls when it has passed the commands on. */
+  reserve(size: number): void {
+    this.#reserved += size;
+  }
+
+  unreserve(): void {
+    this.#reserved = 0;
+  }
+
+  /** Adds a batch. Positions must rise. */
+  enter(position: number, size: number, nowMs: TimeMs): void {
+    if (this.#batches.length === 0) this.#progressMs = nowMs;
+    this.#size += size;
+    this.#batches.push({ position, size, ahead: this.#size, enteredMs: nowMs, beganMs: this.#progressMs });
+  }
+
+  /** The batches up to `position` are done. Returns true if commands that had to wait should ask again. */
+  leave(position: number, now: () => TimeMs): boolean {
+    const batches = this.#batches;
+    let last: Batch | undefined;
+    for (let first = batches[0]; first !== undefined && first.position <= position; first = batches[0]) {
+      this.#size -= first.size;
+      last = batches.shift();
+    }
+    if (last === undefined) return false;
+    this.#measure(last, now());
+    const hasRefused = this.#hasRefused;
+    this.#hasRefused = false;
+    return hasRefused;
+  }
+
+  /** Removes the batches in this range of positions, which will never be done. They are no measurement. */
+  forget(first: number, last: number): void {
+    this.#batches = this.#batches.filter(({ position }) => position < first || position > last);
+    this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** True if the limit must begin, when the oldest entry has been in the log for `delayMs`. */
+  #hasQueue(delayMs: number, timeoutMs: number): boolean {
+    if (delayMs < QUEUE_FACTOR * this.#baseMs) return delayMs >= timeoutMs;
+    // Under a steep overload, the log is far too long by the time that its oldest entry is late.
+    const isGrowingFast = this.#size / this.#bestPerMs >= timeoutMs / 2;
+    return isGrowingFast || delayMs >= Math.min(TARGET_MS, TIMEOUT_SHARE * timeoutMs);
+  }
+
+  /** How long the log should be for a caller with this much time left. */
+  #wantedMs(leftMs: number): number {
+    // The rest of the base delay was the work on the entries themselves, which larger batches do not save.
+    const perBatchMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
+    const busyMs = Math.max(PIPELINE_FACTOR * this.#baseMs, BATCHING_FACTOR * perBatchMs);
+    return Math.max(busyMs, Math.min(TARGET_MS, TIMEOUT_SHARE * leftMs));
+  }
+
+  /** The pauses between probes double while the log makes no progress. */
+  #needsProbe(nowMs: TimeMs): boolean {
+    const enteredMs = this.#batches.at(-1)?.enteredMs ?? nowMs;
+    const pauseMs = Math.max(TARGET_MS, 2 * this.#measuredMs, enteredMs - this.#progressMs);
+    return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
+  }
+
+  #measure({ ahead, enteredMs, beganMs }: Batch, nowMs: TimeMs): void {
+    const delayMs = nowMs - enteredMs;
+    this.#progressMs = nowMs;
+    this.#urgentMs = Number.POSITIVE_INFINITY;
+    this.#measuredSize = ahead;
+    this.#measuredMs = Math.max(1, nowMs - beganMs);
+    const perMs = ahead / this.#measuredMs;
+    const hasBaseRisen = THROUGHPUT_DROP * perMs < this.#bestPerMs;
+    if (hasBaseRisen || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
+    if (hasBaseRisen || delayMs < this.#baseMs) {
+      this.#baseMs = delayMs;
+      this.#baseSize = ahead;
+    }
+    // The limit began because this batch was slow, and now that turns out to be the new base delay.
+    if (hasBaseRisen && enteredMs < this.#limitsFromMs) this.#limitsUntilMs = Number.NEGATIVE_INFINITY;
+  }
+}

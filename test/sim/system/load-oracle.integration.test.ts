@@ -1,0 +1,38 @@
+/** Drawn workloads against the model queues (load-oracle.ts). For more seeds: npm run sim -- system-load --seeds 300. */
+import { test } from "node:test";
+import { seedsOf } from "../../kit/volume.js";
+import { openFor, playOrdinary, playOverload } from "./load-oracle.js";
+import { describeWorkload, drawOrdinary, drawOverload, type OverloadShape } from "./load-workloads.js";
+
+/** Between them, these have bursts on a warm host, slow flushes, pools, mixed costs, and commands of 4 MB. */
+const ORDINARY_SEEDS = [9, 13, 34, 45, 109];
+
+const OVERLOADS: readonly Partial<OverloadShape>[] = [
+  { bottleneck: "update", clients: 20 },
+  { bottleneck: "log", kind: "command", clients: 1, shards: 1 },
+  { bottleneck: "lmdb", clients: 1, timeoutMs: 4_000 },
+  { bottleneck: "link", kind: "propose", clients: 0 },
+];
+
+for (const seed of new Set([...ORDINARY_SEEDS, ...seedsOf(0, 40)])) {
+  test(`O1: ordinary workload ${seed}`, async (t) => {
+    const workload = drawOrdinary(seed);
+    t.diagnostic(describeWorkload(workload));
+    await playOrdinary(await openFor(seed, workload), workload);
+  });
+}
+
+for (const shape of OVERLOADS) {
+  test(`O2, O3, O4: three times the capacity, with the bottleneck "${shape.bottleneck}"`, async () => {
+    const overload = drawOverload(1, { factor: 3, timeoutMs: 2_000, ...shape });
+    await playOverload(await openFor(1, overload), overload);
+  });
+}
+
+for (const seed of seedsOf(0, 15)) {
+  test(`O2, O3, O4: overload ${seed}`, async (t) => {
+    const overload = drawOverload(seed);
+    t.diagnostic(describeWorkload(overload));
+    await playOverload(await openFor(seed, overload), overload);
+  });
+}
