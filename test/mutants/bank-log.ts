@@ -141,8 +141,8 @@ export const LOG: readonly Mutant[] = [
   {
     id: "log-acknowledged-early",
     file: "nodehost/logdb/wal-writer.ts",
-    find: "    await segment.handle?.write(bytes, this.#offset);",
-    replace: "    void segment.handle?.write(bytes, this.#offset);",
+    find: "    await segment.handle?.write(piece, this.#offset + from);",
+    replace: "    void segment.handle?.write(piece, this.#offset + from);",
     invariant: "an append is acknowledged before its write settled (P08)",
     tests: ["test/faults/disk/power-sweep.integration.test.ts"],
   },
