@@ -71,15 +71,25 @@ export class OldHostError extends OpError {
   }
 }
 
+interface AbandonedCall {
+  readonly isAnswered: boolean;
+  readonly isRejectedLate?: boolean;
+}
+
 /** The timeout of a call that the host has not answered, not even with a timeout of its own. */
 export class SilenceError extends OpError {
-  readonly #call: { readonly isAnswered: boolean };
+  readonly #call: AbandonedCall;
   readonly #isResponsive: () => boolean;
 
-  constructor(call: { readonly isAnswered: boolean }, isResponsive = (): boolean => false) {
+  constructor(call: AbandonedCall, isResponsive = (): boolean => false) {
     super("DL_ERR_TIMEOUT");
     this.#call = call;
     this.#isResponsive = isResponsive;
+  }
+
+  /** True once the host has answered that the call had no effect. */
+  get isRejectedLate(): boolean {
+    return this.#call.isRejectedLate === true;
   }
 
   /** True while the host responds although it has the call. Then only its replica makes no progress. */

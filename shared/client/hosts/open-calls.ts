@@ -2,7 +2,7 @@
 
 import { defined } from "../../assert.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { OpError } from "../../errors.js";
+import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { CallPacker, sharesHeader } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
@@ -103,6 +103,8 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   isSettled = false;
   isAnswered = false;
   isAbandoned = false;
+  /** The host has answered, after the client had given up, that the call had no effect. */
+  isRejectedLate = false;
   /** The host only passes the call to another host. */
   isForwarded = false;
   ahead = 0;
@@ -174,6 +176,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
 
   reject(error: unknown): void {
     if (this.#end()) this.settler.reject(error);
+    else this.isRejectedLate ||= this.isAnswered && isOpError(error) && error.outcome === "rejected";
   }
 
   cancelWith(signal: AbortSignal): void {

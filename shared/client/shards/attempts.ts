@@ -45,6 +45,8 @@ export interface Attempt<T> {
   onError?(address: string, error: unknown): void;
   /** Turns the error of the last attempt into the error of the whole call. */
   explain?(error: unknown): unknown;
+  /** True if the error depends on the answers to abandoned attempts, which hosts send at the call's deadline. */
+  awaitsLateAnswers?(): boolean;
   /** False for a host that is skipped in this round. */
   allows?(address: string): boolean;
   /** True for a host that must answer a ping before it gets the call. */
@@ -392,6 +394,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     if (this.#caller === undefined || this.#endIfMoved()) return true;
     if (this.#signal?.aborted === true) this.#reject(new OpError("DL_ERR_ABORTED"));
     else if (this.#hosts.isClosed()) this.#reject(closedError());
+    else if (leftMs <= 0 && leftMs > -GRACE_MS && this.#attempt.awaitsLateAnswers?.() === true)
+      this.#hosts.env.timers.after(GRACE_MS + leftMs, () => this.#endIfOver(-GRACE_MS));
     else if (leftMs <= 0) {
       this.#reject(
         this.#last ?? new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),

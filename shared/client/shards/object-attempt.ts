@@ -79,6 +79,10 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
     return this.#silent?.explain(isFollower ? (this.#deploying ?? error) : error) ?? error;
   }
 
+  awaitsLateAnswers(): boolean {
+    return this.#silent?.awaitsRejections ?? false;
+  }
+
   allows(address: string): boolean {
     return this.#silent?.allows(address) ?? true;
   }

@@ -70,3 +70,13 @@ test("a host that responds while it has the call counts only once it stops respo
   isResponsive = false;
   assert.equal(silent.allows("c"), false);
 });
+
+test("an abandoned attempt makes the outcome unknown, unless its host rejects it later", () => {
+  const silent = new SilentHosts();
+  const attempt = { isAnswered: false, isRejectedLate: false };
+  const last = new OpError("DL_ERR_NOT_LEADER");
+  silent.note("a", new SilenceError(attempt, () => true));
+  assert.deepEqual([Object(silent.explain(last)).outcome, silent.awaitsRejections], ["unknown", true]);
+  Object.assign(attempt, { isAnswered: true, isRejectedLate: true });
+  assert.deepEqual([silent.explain(last), silent.awaitsRejections], [last, false]);
+});

@@ -15,8 +15,15 @@ export class SilentHosts {
   readonly #silent = new Map<string, OpError>();
   /** Silent hosts that lost their connection. The command may have crashed them, so later answers prove nothing. */
   readonly #ended = new Set<string>();
-  /** An attempt may have been applied. */
+  /** An attempt may have been applied, apart from the abandoned ones, whose hosts can still say that they were not. */
   #isUnknown = false;
+  readonly #abandoned: SilenceError[] = [];
+
+  /** True if the answers that responsive hosts owe can still show that the call had no effect. */
+  get awaitsRejections(): boolean {
+    const open = this.#abandoned.filter(({ isRejectedLate }) => !isRejectedLate);
+    return !this.#isUnknown && open.length > 0 && open.every((error) => !error.isAnswered && error.isHostResponsive);
+  }
 
   /** False if the call must not be sent to this host. */
   allows(address: string): boolean {
@@ -31,7 +38,8 @@ export class SilentHosts {
   note(address: string, error: unknown): void {
     if (!isOpError(error)) return;
     const { code, outcome } = error;
-    this.#isUnknown ||= outcome === "unknown";
+    if (error instanceof SilenceError) this.#abandoned.push(error);
+    else this.#isUnknown ||= outcome === "unknown";
     this.#forgetAnswered();
     if (this.#ended.has(address)) return;
     if (code === "DL_ERR_UNREACHABLE") {
@@ -46,7 +54,8 @@ export class SilentHosts {
    * unless the refusal is the answer of the command itself.
    */
   explain(error: unknown): unknown {
-    if (!this.#isUnknown || !isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
+    const isUnknown = this.#isUnknown || this.#abandoned.some(({ isRejectedLate }) => !isRejectedLate);
+    if (!isUnknown || !isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
     const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
     if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
     // The last error often only says that a host is not the leader.

@@ -2,10 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { Calls } from "../../../nodehost/objects/calls/calls.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { connectWith } from "../../../shared/client/objects/connect.js";
-import type { OpError } from "../../../shared/errors.js";
+import { OpError } from "../../../shared/errors.js";
+import type { CallBatch } from "../../../shared/objects/port.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
 
@@ -49,6 +51,18 @@ for (const kind of ["query", "command", "read"] as const) {
     assert.equal(block.mock.callCount(), made);
   });
 }
+
+test("a command that waits on responsive hosts for its whole timeout ends rejected", async (t) => {
+  const { run, callers } = await start("command", 1);
+  const { cluster, world } = run.system;
+  // The client abandons each attempt after two seconds, long before its host says that it has not run.
+  t.mock.method(Calls.prototype, "callAll", (batch: CallBatch) => {
+    const error = new OpError("DL_ERR_TIMEOUT", "it is being split", { outcome: "rejected" });
+    cluster.env.timers.after((batch.timeoutMs ?? 0) + 50, () => batch.fail(0, error));
+  });
+  for (const timeoutMs of [3_000, 5_000, 10_000])
+    await assert.rejects(world.until(defined(callers[0], "a client")(0, 0, timeoutMs)), { outcome: "rejected" });
+});
 
 test("60 clients learn early that their commands are rejected for overload", async () => {
   const [timeoutMs, costMs] = [4_000, 25];
