@@ -22,6 +22,8 @@ const HOST_MS = 20;
 const HOST_GROWTH = 8;
 /** Calls get at most this part of the time for which the host may be silent. */
 const SILENCE_SHARE = 1 / 4;
+/** Slices pause for new connections for at most this many budgets of the host, so calls keep a fifth of the time. */
+const ACCEPT_BUDGETS = 4;
 /** One very slow call must not put its shard behind all others for minutes. */
 const RANK_STEP_MAX_MS = 200;
 
@@ -74,7 +76,7 @@ export class CallSlices {
   /**
    * Call it when a server has accepted a connection. The event loop accepts only one connection per round, so rounds of
    * 20 ms would admit 50 callers per second. The others would wait in the kernel, where nobody can reject them. So the
-   * slices pause until a round accepts no connection, but for no longer than the host's budget.
+   * slices pause until a round accepts no connection, but for no longer than `ACCEPT_BUDGETS`.
    */
   onAccepted(): void {
     this.#hasAccepted = this.#scheduledMs !== undefined;
@@ -136,12 +138,15 @@ export class CallSlices {
   };
 
   #skipsRound(): boolean {
-    if (this.#hasAccepted) {
-      this.#hasAccepted = false;
-      this.#skippingSinceMs ??= this.now();
-      if (this.now() - this.#skippingSinceMs < this.#hostMs) return true;
-    }
+    if (!this.#hasAccepted && this.#skippingSinceMs === undefined) return false;
+    this.#skippingSinceMs ??= this.now();
+    const skippedMs = this.now() - this.#skippingSinceMs;
+    const skips = this.#hasAccepted && skippedMs < ACCEPT_BUDGETS * this.#hostMs;
+    this.#hasAccepted = false;
+    if (skips) return true;
     this.#skippingSinceMs = undefined;
+    // Otherwise the pause would count as one long round, and lengthen the next slices.
+    this.exclude(skippedMs);
     return false;
   }
 

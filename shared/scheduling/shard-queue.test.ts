@@ -109,7 +109,7 @@ test("a query that has waited runs in the asynchronous context of its own caller
   assert.equal(await seen, "alice");
 });
 
-test("slices pause while connections are being accepted, but only for the host's budget", () => {
+test("slices pause while connections are being accepted, but keep a share of the time", () => {
   const { slices, work, round, queue } = host();
   queue(1, 1_000);
   const acceptingRound = (): number => {
@@ -118,6 +118,6 @@ test("slices pause while connections are being accepted, but only for the host's
     return round();
   };
   assert.deepEqual([acceptingRound(), acceptingRound(), round() > 0], [0, 0, true]);
-  const hasRun = Array.from({ length: 40 }, () => acceptingRound() > 0);
-  assert.ok(hasRun.filter(Boolean).length >= 1 && hasRun.filter(Boolean).length <= 8, `${hasRun}`);
+  const slicesMs = Array.from({ length: 100 }, acceptingRound).filter((ms) => ms > 0);
+  assert.deepEqual(slicesMs, [5, 5, 5]);
 });

@@ -23,7 +23,7 @@ const LEARNED_MS = 60_000;
 /** The learned timeout is this share of the callers' wait, so that a late rejection still reaches its caller. */
 const WAIT_SHARE = 0.9;
 /** A shorter timeout would fail the calls of patient callers on an ordinary slow commit. */
-const TIMEOUT_MIN_MS = 1_000;
+const TIMEOUT_MIN_MS = 750;
 
 export interface CallerConnection {
   readonly destroyed: boolean;
