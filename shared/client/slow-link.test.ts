@@ -92,7 +92,7 @@ async function slowLine(t: TestContext, host: string, pieces = Number.POSITIVE_I
   return `unix:${path}`;
 }
 
-/** The client asks the host behind the slow line first, and could go on to a near one, which answers with nothing. */
+/** The client asks the host behind the slow line first, and could move on to a near one, which answers with nothing. */
 async function openClient(t: TestContext, pieces?: number) {
   const [far, near] = [await startHost(t, LARGE), await startHost(t, new Uint8Array(0))];
   const addresses = [await slowLine(t, far.address, pieces), near.address];

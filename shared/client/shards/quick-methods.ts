@@ -1,6 +1,6 @@
 /**
- * Remembers which methods are known to be quick, so that their calls can leave a silent host (hosts/fate.ts). Only
- * answered calls are recorded, so the methods of the application bound the size of the table.
+ * Remembers which methods are known to be quick, so that their calls can move away from a silent host (hosts/fate.ts).
+ * Only answered calls are recorded, so the methods of the application bound the size of the table.
  */
 
 /** A command or query of an object type, or the `lookup` of an app. */

@@ -9,7 +9,7 @@ import { POLL_MS } from "../hosts/timing.js";
 const TURN_RETRIES = 128;
 
 interface Retry {
-  /** The deadline of the call. After that the retry does not wait for its turn, because it only has to fail. */
+  /** The deadline of the call. After the deadline the retry skips the queue, because it will only fail. */
   readonly endMs: number;
   /** Must not throw. */
   readonly begin: () => void;

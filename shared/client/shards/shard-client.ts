@@ -70,7 +70,7 @@ export class ShardClient {
   readonly #clients = new Map<string, HostClient>();
   /** Last result of `Route` for each shard, with the host that answered moved to the front. */
   readonly #addresses = new Map<ShardId, readonly string[]>();
-  /** Sent with every call. It names the deployment, so that no other one takes the call. */
+  /** Sent with every call. It has the deployment id, so that hosts of other deployments refuse the call. */
   readonly #metadata = new Metadata();
   readonly #unfollow: (() => void) | undefined;
   #ranking: HostRanking;
@@ -81,12 +81,14 @@ export class ShardClient {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
     learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
   };
-  /** The hosts of the shards that were called since the registry had this number of changes. */
+  /** Caches the hosts of each shard. It is cleared when the registry's count of changes differs from `#knownAt`. */
   readonly #known = new Map<ShardId, readonly HostClient[]>();
   #knownAt = -1;
   #isClosed = false;
   #keyspaces: Keyspaces | undefined;
-  /** The shard that has a key now, in the keyspace that `shardId` had. Set by clients of objects. @internal */
+  /**
+   * Returns the current shard of a key, in the keyspace that `shardId` belonged to. Set by object clients. @internal
+   */
   locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
   /** True for a shard that was split. Set together with `locate`. @internal */
   isRetired: ((shardId: ShardId) => boolean) | undefined;
@@ -101,7 +103,7 @@ export class ShardClient {
     this.#access = Access.of(known);
     this.#hosts = this.#createHosts(clientEnvOf(this.#access));
     this.#ranking = new HostRanking(this.#hosts.env);
-    // A registry of an older copy of this package knows no deployments.
+    // A registry from an older version of this package has no `followDeployment`.
     this.#unfollow = isRegistry(route)
       ? route.followDeployment?.((id, isMove) => this.#onDeployment(id, isMove))
       : undefined;
@@ -178,8 +180,8 @@ export class ShardClient {
   /**
    * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
    * read. Later ones follow each change of the answer; a slow reader only gets the newest one, and none ever gets an
-   * older value than before. If a replica loses its leader or falls silent, the client goes on with another one. Throws
-   * if none answers within `timeoutMs`. Leave the loop with `break` or `signal`.
+   * older value than before. If a replica loses its leader or falls silent, the client continues with another one.
+   * Throws if none answers within `timeoutMs`. Leave the loop with `break` or `signal`.
    */
   watch(
     shardId: ShardId,
@@ -190,7 +192,8 @@ export class ShardClient {
     let watched = shardId;
     let epoch: number | undefined;
     const locate = (after: Index): ShardId => {
-      // In another shard, a reader that has had a value could go back in time. A child begins where its parent ended.
+      // After its first value a watch must not move to another shard, which could have an older state. A split is the
+      // exception, because a child shard continues its parent's history.
       if (after === 0 || this.isRetired?.(watched) === true)
         watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
       return watched;
@@ -349,7 +352,7 @@ export class ShardClient {
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
     if (!isMove) {
-      // Not earlier, because a call stream names its deployment when it opens.
+      // The streams open only now, because a stream sends the deployment id when it opens.
       for (const client of this.#clients.values()) if (client.connection.isConnected) client.prepare();
       return;
     }
@@ -360,7 +363,10 @@ export class ShardClient {
     this.#disconnect();
   }
 
-  /** What has cut off one host may have cut off others. Finding them one by one would use up a call's time. */
+  /**
+   * A network fault that cut off one host may affect others, so ping them all now. Discovering them one by one would
+   * use up a call's timeout.
+   */
   #checkHosts(): void {
     for (const { connection } of this.#clients.values()) void connection.liveness.check();
     if (isRegistry(this.#route)) this.#route.checkHost?.();
@@ -399,8 +405,9 @@ export class ShardClient {
   }
 
   /**
-   * Under overload most writes are rejected, so that comes before their attempts are created. V8 has seen the objects of
-   * waiting calls survive, and would allocate those of rejected calls in the old generation, too.
+   * Rejects a write for overload before its `Attempts` is allocated, because under overload most writes are rejected.
+   * V8 has seen the objects of waiting calls survive, and would allocate those of rejected calls in the old generation,
+   * too.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -454,7 +461,7 @@ export class ShardClient {
   }
 
   #registered(registry: ShardRegistry, shardId: ShardId): readonly HostClient[] {
-    // A registry of an older copy of this package counts no changes, so it is asked each time.
+    // A registry from an older version of this package counts no changes, so it is asked each time.
     const { changes = Number.NaN } = registry;
     if (changes !== this.#knownAt) this.#known.clear();
     this.#knownAt = changes;

@@ -3,7 +3,7 @@
  * NodeHost at a time (gRPC WatchRegistry) and needs no connection to masters or NATS. If no host is reachable, it keeps
  * the last known state. It is eventually consistent: it lags behind as far as the hosts lag behind their masters.
  *
- * Invariant: all that it holds is of one deployment, which HostFinder chooses.
+ * Invariant: all its data belongs to one deployment, which HostFinder chooses.
  */
 
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
@@ -93,7 +93,7 @@ export class ShardRegistry {
     return await ShardRegistry.create(addresses, access).start(options);
   }
 
-  /** The first half of `open`: an empty registry. @internal */
+  /** The first half of `open`: creates an empty registry. @internal */
   static create(addresses: readonly string[], access: ClientAccess | Access): ShardRegistry {
     if (addresses.length === 0)
       throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address was given, expected at least one host:port");
@@ -191,7 +191,7 @@ export class ShardRegistry {
     if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);
   }
 
-  /** The address of the host that is followed at present. @internal */
+  /** The address of the host that is currently followed. @internal */
   get followedAddress(): string | undefined {
     return this.#followed?.address;
   }
@@ -291,7 +291,8 @@ export class ShardRegistry {
         connection.liveness.onHeard();
         this.#table.apply(change);
         if (change.timeMs) {
-          // The message that waited least tells the time best. In a frozen process one can wait for hours.
+          // The least delayed message gives the best estimate of the hosts' time. In a frozen process, a message can be
+          // delayed for hours.
           state.offsetMs = Math.max(state.offsetMs, change.timeMs - this.#env.now());
           this.#timeOffsetMs = state.offsetMs;
         }

@@ -31,8 +31,8 @@ export interface WatchCalls {
 }
 
 /**
- * After its host fell silent, a watch does not fail for this long, whatever its timeout. Its connection would have
- * outlasted such an outage, which may be one of the client's own network.
+ * After its host fell silent, a watch does not fail for this long, whatever its timeout. The outage may be in the
+ * client's own network, and gRPC's keepalive would have kept the connection open that long.
  */
 const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 

@@ -1,5 +1,6 @@
 /**
- * The shards of one keyspace by slot, as the registry of a host knows them. It follows the registry until `close`.
+ * Maps the slots of each keyspace to shards, as the registry of a host knows them. It follows the registry until
+ * `close`.
  *
  * Invariants: a slot that once had a shard keeps it until the registry names another one, so calls continue while no
  * host can be followed. A list of shards covers each slot once, although the children of a split may arrive one by one.
@@ -40,7 +41,10 @@ export class SlotMap {
   #isClosed = false;
   #version = 0;
 
-  /** `wanted`: name of the keyspace; undefined = the only one of the deployment, or the last that was. */
+  /**
+   * `wanted`: the keyspace's name. If undefined, the map picks the deployment's default or only keyspace, and then
+   * keeps it.
+   */
   constructor(registry: Registry, wanted: string | undefined) {
     this.#changes = registry.watch()[Symbol.asyncIterator]();
     this.#wanted = wanted;
@@ -84,7 +88,10 @@ export class SlotMap {
   /** True if the shard was split, so that `locate` names a successor, which continues the shard's history. */
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
-  /** Each answer waits up to `timeoutMs` for the registry to learn of the split. */
+  /**
+   * Returns a function that finds the children of a split shard. It waits up to `timeoutMs` for the registry to learn
+   * of the split.
+   */
   successorsWithin(timeoutMs: number): (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]> {
     return async (shardId, error) => {
       if (!hasReason(error, "wasSplit")) throw error;
