@@ -156,7 +156,7 @@ test("a host that refuses because of its own data or disk does not end the call:
   assert.equal(Buffer.from((await reader.read(SHARD, kvBytes("q"))) ?? []).toString(), "yes");
 });
 
-test("callers without the permission are refused at once by all hosts", async (t) => {
+test("callers without the permission are refused immediately by all hosts", async (t) => {
   const hosts = await Promise.all([1, 2].map(() => fakeHost(t, refusal("DL_ERR_PERMISSION_DENIED"))));
   const client = shardClient(
     t,
@@ -226,7 +226,7 @@ test("ShardClient never repeats a write with an unknown outcome, but a read (P38
   assert.deepEqual([unsure.calls.length, good.calls.length], [2, 1]);
 });
 
-test("ShardClient gives up at its deadline with the last error, and at once on a final refusal (P69)", async (t) => {
+test("ShardClient gives up at its deadline with the last error, and immediately on a final refusal (P69)", async (t) => {
   const busy = await fakeHost(t, refusal("DL_ERR_SYSTEM_BUSY"));
   const client = shardClient(t, [busy.address]);
   await assert.rejects(client.propose(SHARD, kvPut("a", "1"), { timeoutMs: 200 }), code("DL_ERR_SYSTEM_BUSY"));

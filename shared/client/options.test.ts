@@ -14,7 +14,7 @@ function warningsOf(t: TestContext): () => unknown[] {
   return () => mock.calls.map((call) => call.arguments[0]);
 }
 
-test("an order that would do something else than its options say is refused", async () => {
+test("an admin request is refused if it would do something other than its options say", async () => {
   const masters = new MasterClient(NOWHERE);
   masters.close();
   const orders = [
@@ -41,7 +41,7 @@ test("an order that would do something else than its options say is refused", as
   for (const [order, message] of orders) await assert.rejects(order, { code: "DL_ERR_INVALID_ARGUMENT", message });
 });
 
-test("a field that is no option gets one warning, with the nearest name and without its value", async (t) => {
+test("an unknown option causes one warning, which suggests the closest name and omits the value", async (t) => {
   const warnings = warningsOf(t);
   const masters = new MasterClient(NOWHERE, loose({ tokn: "secret" }));
   const host = new HostClient(NOWHERE);

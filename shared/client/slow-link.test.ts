@@ -132,13 +132,13 @@ describe("on a slow line", { concurrency: true }, () => {
     await assert.rejects(client.callObject(QUERY, { timeoutMs: 1_000 }), { code: /DL_ERR_(TIMEOUT|UNREACHABLE)/ });
   });
 
-  it("a host that dies in the middle of an answer is left", async (t) => {
+  it("the client moves to another host if its host dies in the middle of an answer", async (t) => {
     const { client, asked } = await openClient(t, 2);
     await client.callObject(QUERY, PATIENT);
     assert.deepEqual(asked(), { far: ["query"], near: ["query"] });
   });
 
-  it("a host that dies in the middle of a proposal is left", async (t) => {
+  it("the client moves to another host if its host dies in the middle of a proposal", async (t) => {
     const { client, asked } = await openClient(t, 2);
     await (await client.withSession(1, PATIENT)).propose(LARGE, PATIENT);
     assert.deepEqual(asked(), { far: [], near: ["proposal"] });

@@ -95,7 +95,7 @@ test("the full disk of a leader is the error of a call, even if a follower answe
   await assert.rejects(attempts.run(50), { code: "DL_ERR_DISK_FULL" });
 });
 
-test("a host that is not reached gets the call through the others in turn, until one can forward", async () => {
+test("a call to an unreachable host is offered to each other host until one can forward it", async () => {
   const hosts = ["a", "old", "new"].map((address) => ({ address }) as HostClient);
   const tried: string[] = [];
   const call = async ({ address }: HostClient): Promise<string> => {
@@ -174,7 +174,7 @@ test("retries that are due together begin in their order, and let the event loop
   }
 });
 
-test("a retry whose deadline passes behind a backlog ends at once, and only once", async (t) => {
+test("a retry whose deadline passes behind a backlog ends immediately, and only once", async (t) => {
   let nowMs = 0;
   t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(performance, "now", () => nowMs);

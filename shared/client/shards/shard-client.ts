@@ -141,7 +141,7 @@ export class ShardClient {
           const limit = { timeoutMs, stale, maxAgeMs, [PARENT]: parent };
           return host.read(shardId, query, signal ? { ...limit, signal } : limit);
         },
-        again: isReadAgain,
+        again: canRetryRead,
         from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom),
         share: 0.5,
       });
@@ -169,9 +169,9 @@ export class ShardClient {
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
   async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
     return await this.#try(listing.shardId, options, {
-      call: (host, ms, { parent }) => host.listObjects(listing, callOf(ms, options, parent)),
-      forward: (host, address, ms, parent) => host.listObjects(listing, callOf(ms, options, parent), address),
-      again: isReadAgain,
+      call: (host, ms, { parent }) => host.listObjects(listing, attemptOptions(ms, options, parent)),
+      forward: (host, address, ms, parent) => host.listObjects(listing, attemptOptions(ms, options, parent), address),
+      again: canRetryRead,
       from: "random",
       share: 0.5,
     });
@@ -205,17 +205,17 @@ export class ShardClient {
         names: WATCH_OPTIONS,
         method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
         call: async (host, timeoutMs, { parent }) => {
-          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options, parent), after }, true);
+          const values = host.openWatch(watched, query, { ...attemptOptions(timeoutMs, options, parent), after }, true);
           return { values, first: await values.next() };
         },
         locate: () => locate(after),
-        again: isReadAgain,
+        again: canRetryRead,
         from: options?.from ?? this.#readFrom,
         share: 0.5,
         firstMs: SILENCE_MS,
       });
     };
-    return watchShard({ env: this.#hosts.env, open, again: isReadAgain }, options?.signal);
+    return watchShard({ env: this.#hosts.env, open, again: canRetryRead }, options?.signal);
   }
 
   /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
@@ -290,20 +290,20 @@ export class ShardClient {
     return {
       open: (limit, again) =>
         this.#try(shardId, limit, {
-          call: (host, ms, { parent }) => host.openSession(shardId, callOf(ms, limit, parent)),
+          call: (host, ms, { parent }) => host.openSession(shardId, attemptOptions(ms, limit, parent)),
           again,
         }),
       propose: ({ session, command }, limit, again) =>
         this.#try(shardId, limit, {
           call: (host, ms, { parent }) =>
-            host.sendProposal(shardId, command, { session, ...callOf(ms, limit, parent) }),
+            host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) }),
           onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
           limitMs: SILENCE_MS,
           again,
         }),
       close: (session, limit, again) =>
         this.#try(shardId, limit, {
-          call: (host, ms, { parent }) => host.closeSession(session, callOf(ms, limit, parent)),
+          call: (host, ms, { parent }) => host.closeSession(session, attemptOptions(ms, limit, parent)),
           again,
         }),
     };
@@ -329,7 +329,7 @@ export class ShardClient {
       silenceOf: (host) => host.connection.silence(),
       onAnswer: (shardId, address, from) => {
         this.#ranking.onAnswer(address, shardId);
-        if (from === "leader") this.#stayWith(shardId, address);
+        if (from === "leader") this.#preferHost(shardId, address);
       },
       onUnreachable: (address) => {
         this.#ranking.onUnreachable(address);
@@ -395,7 +395,7 @@ export class ShardClient {
       // The command is sent later, and the caller may reuse its buffer meanwhile.
       const command = bytes === given ? Buffer.from(bytes) : bytes;
       return this.#try(shardId, options, {
-        call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
+        call: (host, timeoutMs) => write(host, command, attemptOptions(timeoutMs, options)),
         onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
         again: canRetryOnAnotherHost,
       });
@@ -479,18 +479,22 @@ export class ShardClient {
   }
 
   /** Tries the host that answered first next time. Not used with a registry. */
-  #stayWith(shardId: ShardId, address: string): void {
+  #preferHost(shardId: ShardId, address: string): void {
     const known = this.#addresses.get(shardId);
     if (known === undefined || known[0] === address) return;
     this.#addresses.set(shardId, [address, ...known.filter((other) => other !== address)]);
   }
 }
 
-function isReadAgain(error: OpError): boolean {
+function canRetryRead(error: OpError): boolean {
   return error.retryable || canRetryOnAnotherHost(error);
 }
 
-function callOf(timeoutMs: number, options: ClientCallOptions | undefined, parent?: RepeatableCall): AttemptOptions {
+function attemptOptions(
+  timeoutMs: number,
+  options: ClientCallOptions | undefined,
+  parent?: RepeatableCall,
+): AttemptOptions {
   const signal = options?.signal;
   // A literal with a computed key is slower to create, and most writes need none.
   if (parent === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };

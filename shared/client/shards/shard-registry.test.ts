@@ -60,7 +60,7 @@ async function restartingHost(
   return { address, restart: () => state.restart(), lives: () => state.life };
 }
 
-test("a host that knows nothing yet removes nothing; one with the complete registry does", async (t) => {
+test("shards are removed from the registry only by a host that has the complete registry", async (t) => {
   const replicas = [{ replicaId: 1, hostId: "a", role: "voter" as const }];
   const rest = { app: "kv", configChangeIndex: 1, leaderReplicaId: 1, leaderTerm: 1, replicas };
   const [one, two] = [1, 2].map((shardId) => ({ shardId, name: `s${shardId}`, ...rest }));
@@ -95,7 +95,7 @@ test("the reply to a write names the leader, whichever host was asked", async (t
   }
 });
 
-test("without a host that replies: a typed error with the reason", async (t) => {
+test("opening fails with a typed error and the reason if no host replies", async (t) => {
   const nobody = ShardRegistry.open(["127.0.0.1:1"], {}, { timeoutMs: 300 });
   await assert.rejects(nobody, codeIs("DL_ERR_UNREACHABLE", /127\.0\.0\.1:1/));
   await assert.rejects(ShardRegistry.open([]), codeIs("DL_ERR_INVALID_ARGUMENT"));
@@ -131,7 +131,7 @@ test("a message that has waited, as in a frozen process, does not set the time b
   assert.ok(registry.time() >= timeMs, `${registry.time() - timeMs} ms`);
 });
 
-test("a new client makes all its connections at once, and none for the registry or the first call", async (t) => {
+test("a new client makes all its connections concurrently, and none for the registry or the first call", async (t) => {
   const hosts: RegistryHost[] = [];
   const seeds = [(await restartingHost(t, [{ hosts }])).address, (await restartingHost(t, [{ hosts }])).address];
   hosts.push(

@@ -50,7 +50,7 @@ export class ShardRegistry {
   /** The connection of the first host that has answered in this round, which is followed next. */
   #answered: Connection | undefined;
   /** Ends the pause between two rounds. */
-  #hurry: AbortController | undefined;
+  #endPause: AbortController | undefined;
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
   /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
@@ -203,7 +203,7 @@ export class ShardRegistry {
 
   /** Looks for a host soon, if none is followed. @internal */
   hurry(): void {
-    this.#hurry?.abort();
+    this.#endPause?.abort();
   }
 
   /**
@@ -257,12 +257,12 @@ export class ShardRegistry {
         onConflict(error);
       }
       this.#takeAnswered()?.close();
-      this.#hurry = new AbortController();
+      this.#endPause = new AbortController();
       if (signal.aborted) return;
       // Failing calls may need a newer registry, so they shorten the pause to that of their own retries.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
-        pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#hurry.signal),
+        pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),
       ]);
     }
   }

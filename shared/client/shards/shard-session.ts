@@ -56,12 +56,12 @@ export class ShardSession {
    */
   async propose(given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
     const command = copiedInput(given, "command");
-    return await this.#inTurn(() => this.#fresh(command, options));
+    return await this.#enqueue(() => this.#proposeNext(command, options));
   }
 
   /** Continues the proposal with the unknown outcome. Rejects with DL_ERR_INVALID_SESSION if there is none. */
   retry(options?: ClientCallOptions): Promise<ProposeAnswer> {
-    return this.#inTurn(() => {
+    return this.#enqueue(() => {
       const pending = this.#pending;
       if (pending === undefined)
         throw new OpError(
@@ -77,7 +77,7 @@ export class ShardSession {
    * them.
    */
   close(options?: ClientCallOptions): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       this.#closed = true;
       const session = this.#session ?? this.#pending?.session;
       if (session === undefined) return;
@@ -89,7 +89,7 @@ export class ShardSession {
     });
   }
 
-  #inTurn<T>(call: () => Promise<T>): Promise<T> {
+  #enqueue<T>(call: () => Promise<T>): Promise<T> {
     const turn = this.#last.then(() => {
       if (this.#closed) throw new OpError("DL_ERR_INVALID_SESSION", "the session is closed: open a new one");
       return call();
@@ -98,7 +98,7 @@ export class ShardSession {
     return turn;
   }
 
-  async #fresh(command: Uint8Array, options: Limit): Promise<ProposeAnswer> {
+  async #proposeNext(command: Uint8Array, options: Limit): Promise<ProposeAnswer> {
     if (this.#pending !== undefined) this.#session = nextSeries(this.#pending.session);
     this.#pending = undefined;
     const known = this.#session;
@@ -110,7 +110,7 @@ export class ShardSession {
       // The session was evicted while it was idle. Nothing in this series was ever applied, so a new session is safe.
       const idle = known !== undefined && isOpError(error) && error.outcome === "rejected" && isSessionGone(error);
       if (!idle) throw error;
-      return await this.#fresh(command, options);
+      return await this.#proposeNext(command, options);
     }
   }
 

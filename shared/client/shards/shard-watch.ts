@@ -37,10 +37,10 @@ export interface WatchCalls {
 const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 
 export async function* watchShard({ env, open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
-  const isLeft = (): boolean => signal?.aborted === true;
+  const isAborted = (): boolean => signal?.aborted === true;
   let last: Value | undefined;
   let outageEndMs = 0;
-  while (!isLeft()) {
+  while (!isAborted()) {
     let watch: OpenWatch | undefined;
     try {
       watch = await open(last?.index ?? 0);
@@ -51,7 +51,7 @@ export async function* watchShard({ env, open, again }: WatchCalls, signal?: Abo
         if (isNew) yield last;
       }
     } catch (error) {
-      if (isLeft()) return;
+      if (isAborted()) return;
       if (!isOpError(error) || !again(error) || (error.code === "DL_ERR_CLOSED" && watch === undefined)) throw error;
       // `open` has already tried all hosts.
       if (watch === undefined && env.now() >= outageEndMs) throw error;

@@ -9,7 +9,7 @@ import { SlotMap } from "./slot-map.js";
 
 const LAST = SLOTS - 1;
 
-test("while a copy takes the name of a deleted keyspace, no message crosses between the two", async (t) => {
+test("while a restored keyspace takes the name of a deleted keyspace, no message crosses between the two", async (t) => {
   const table = new RegistryTable();
   t.after(() => table.close());
   const map = new SlotMap(table as unknown as ShardRegistry, undefined);
@@ -42,7 +42,7 @@ test("while a copy takes the name of a deleted keyspace, no message crosses betw
   assert.deepEqual([map.known(0), map.beside(3, LAST), map.beside(1, LAST)], [3, 4, undefined]);
 });
 
-test("a keyspace in creation is waited for, and any other name fails as one that does not exist", async (t) => {
+test("a lookup waits for a keyspace that is being created, and fails for an unknown name", async (t) => {
   const table = new RegistryTable();
   t.after(() => table.close());
   const map = new SlotMap(table as unknown as ShardRegistry, "main");

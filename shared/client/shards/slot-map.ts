@@ -97,7 +97,7 @@ export class SlotMap {
       if (!hasReason(error, "wasSplit")) throw error;
       const signal = AbortSignal.timeout(timeoutMs);
       for (;;) {
-        const shardIds = this.#listed(this.#byShard.get(shardId), this.#ranges.get(shardId));
+        const shardIds = this.#shardsCovering(this.#byShard.get(shardId), this.#ranges.get(shardId));
         if (shardIds !== undefined && !shardIds.includes(shardId)) return shardIds;
         await this.#changed(signal).catch((closed: unknown) => Promise.reject(signal.aborted ? error : closed));
       }
@@ -112,7 +112,7 @@ export class SlotMap {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     if (this.#creating.includes(keyspace)) await this.#created(keyspace, timeoutMs, slot);
     const shardId = this.#slots(keyspace)?.[slot] ?? 0;
-    if (shardId === 0) throw this.#problem(keyspace);
+    if (shardId === 0) throw this.#unusableError(keyspace);
     return shardId;
   }
 
@@ -121,8 +121,8 @@ export class SlotMap {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     await this.#created(keyspace, timeoutMs);
     const slots = this.#slots(keyspace);
-    if (slots === undefined || slots.includes(0)) throw this.#problem(keyspace);
-    return this.#listed(slots) ?? (await this.shards(AbortSignal.timeout(timeoutMs), keyspace));
+    if (slots === undefined || slots.includes(0)) throw this.#unusableError(keyspace);
+    return this.#shardsCovering(slots) ?? (await this.shards(AbortSignal.timeout(timeoutMs), keyspace));
   }
 
   /** Resolves to the shard of a slot as soon as the registry knows it. */
@@ -137,7 +137,7 @@ export class SlotMap {
   /** Resolves to all shards, in the order of their slots, as soon as the registry knows them. */
   async shards(signal: AbortSignal, keyspace?: string): Promise<readonly ShardId[]> {
     for (;;) {
-      const shardIds = this.#listed(this.#slots(keyspace));
+      const shardIds = this.#shardsCovering(this.#slots(keyspace));
       if (shardIds !== undefined) return shardIds;
       await this.#changed(signal, keyspace);
     }
@@ -145,7 +145,7 @@ export class SlotMap {
 
   /** Like `shards`, with their slots. It sets no timer if they are known. */
   async ranges(timeoutMs: number): Promise<readonly (ShardSlots & { readonly shardId: ShardId })[]> {
-    const shardIds = this.#listed(this.#slots()) ?? (await this.shards(AbortSignal.timeout(timeoutMs)));
+    const shardIds = this.#shardsCovering(this.#slots()) ?? (await this.shards(AbortSignal.timeout(timeoutMs)));
     return shardIds.map((shardId) => ({
       shardId,
       ...defined(this.#ranges.get(shardId), "the slots of a listed shard"),
@@ -156,7 +156,7 @@ export class SlotMap {
    * The shards that together cover exactly these slots. Undefined while one is missing, or has lost a part of its
    * range.
    */
-  #listed(slots: Slots | undefined, { firstSlot = 0, lastSlot = SLOTS - 1 } = {}): ShardId[] | undefined {
+  #shardsCovering(slots: Slots | undefined, { firstSlot = 0, lastSlot = SLOTS - 1 } = {}): ShardId[] | undefined {
     const shardIds: ShardId[] = [];
     for (let slot = firstSlot; slot <= lastSlot; ) {
       const shardId = slots?.[slot] ?? 0;
@@ -178,9 +178,9 @@ export class SlotMap {
   }
 
   /** Why the keyspace cannot be used. */
-  #problem(wanted = this.#wanted): OpError {
+  #unusableError(wanted = this.#wanted): OpError {
     const names = [...this.#keyspaces.keys()].sort().join(", ");
-    if (wanted === undefined && this.#ordinary().length > 1) {
+    if (wanted === undefined && this.#ordinaryKeyspaces().length > 1) {
       return new OpError(
         "DL_ERR_INVALID_ARGUMENT",
         `there are several keyspaces, give one as option keyspace: ${names}`,
@@ -225,14 +225,15 @@ export class SlotMap {
       });
       for (const shard of shards) this.#put(shard);
       if (isPromotion) this.onPromotion?.();
-      if (shards.some(({ retiredSlots }) => retiredSlots !== undefined)) this.#fillAgain();
+      if (shards.some(({ retiredSlots }) => retiredSlots !== undefined)) this.#refillAll();
       if (!isCurrent) continue;
       this.#isCurrent = true;
       this.#creating = change.creatingKeyspaces ?? [];
       this.#isComplete ||= isComplete;
       // A keyspace that is created later must not break a client that found only one.
       this.#wanted ??= change.defaultKeyspace;
-      if (this.#wanted === undefined && this.#ordinary().length === 1) [this.#wanted] = this.#ordinary();
+      if (this.#wanted === undefined && this.#ordinaryKeyspaces().length === 1)
+        [this.#wanted] = this.#ordinaryKeyspaces();
       this.#wake();
       this.onChange?.();
     }
@@ -246,7 +247,7 @@ export class SlotMap {
     this.#isComplete = false;
   }
 
-  #ordinary(): string[] {
+  #ordinaryKeyspaces(): string[] {
     return [...new Set(this.#owners.values())].filter((name) => !this.#copies.has(name));
   }
 
@@ -254,7 +255,7 @@ export class SlotMap {
    * A lagging host can report a split parent with its slots for a while, and the registry does not report the children
    * again.
    */
-  #fillAgain(): void {
+  #refillAll(): void {
     for (const shardId of this.#owners.keys()) this.#fill(shardId);
   }
 
@@ -289,10 +290,10 @@ export class SlotMap {
     this.#fill(shardId);
   }
 
-  /** Resolves at the next change. Rejects with `#problem` when `signal` aborts. */
+  /** Resolves at the next change. Rejects with `#unusableError` when `signal` aborts. */
   #changed(signal: AbortSignal, keyspace?: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      const stop = (): void => reject(this.#problem(keyspace));
+      const stop = (): void => reject(this.#unusableError(keyspace));
       const wake = (): void => {
         signal.removeEventListener("abort", stop);
         if (this.#isClosed) reject(new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" }));

@@ -12,7 +12,7 @@ const GET = encodeKvQuery({ op: "get", key: kvBytes("a") });
 const numberOf = (value: Uint8Array | undefined): number =>
   Number(Buffer.from(decodeKvAnswer(value ?? Buffer.alloc(1)).bytes).toString());
 
-test("the client goes on when the replica that it watches goes away, and no reader goes back", async (t) => {
+test("a watch continues on another replica when its replica stops, and never yields an older value", async (t) => {
   const cluster = await Hosts.open(t, 3, { apiAddress: "127.0.0.1:0", apps: [kvApp()] });
   await cluster.startKv(3);
   await cluster.put(0, "a", "0");
