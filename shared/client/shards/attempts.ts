@@ -113,7 +113,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   #rounds = 0;
   #busyRounds = 0;
   #timeoutMs = 0;
-  /** An attempt has stayed on a host that it may have blocked. */
+  /** An attempt kept waiting on a silent host instead of moving on, because its own code may have blocked that host. */
   #wasHeld = false;
   /** See `BlockingCall.isSuspect`. */
   #isSuspect = false;
@@ -173,8 +173,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   }
 
   /**
-   * Every attempt of a repeatable call has a valid answer. A slow call that has moved needs the first one, because the
-   * second host started too late to finish in time.
+   * Every attempt of a repeatable call has a valid answer. If a slow call has moved to a second host, it needs the
+   * first host's answer, because the second one started too late to finish in time.
    */
   onLateAnswer(answer: unknown): void {
     if (this.#caller === undefined) return;
@@ -343,7 +343,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 
   #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
     const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
-    // The call may be what has silenced the last host. Sharing its last moments would only block a third one.
+    // The call may be what has silenced the last host. Splitting the little time that is left among more hosts would
+    // only block a third one.
     if (leftMs <= RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
@@ -427,7 +428,7 @@ export function movedError(): OpError {
   return new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what, { outcome: "unknown" });
 }
 
-/** True if the host of the client's deployment did not answer at its address. */
+/** True if nothing answered at the address, or a host of another deployment did. */
 function isUnreached(error: unknown): boolean {
   return isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_DEPLOYMENT_MISMATCH");
 }

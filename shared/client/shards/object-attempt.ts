@@ -1,6 +1,6 @@
 /**
- * How a ShardClient tries the call of an object. It also retries after unknown outcomes, because a command with an id is
- * applied once. A class, so that a call which its first host answers makes no closure.
+ * The retry policy of a ShardClient for object calls. It also retries after unknown outcomes, because a command with an
+ * id is applied once. This is a class so that a call that succeeds on the first host allocates no closures.
  */
 import { hasReason, isOpError, type OpError } from "../../errors.js";
 import { BROWSER_MARK, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
@@ -17,7 +17,7 @@ import { SilentHosts } from "./silent-hosts.js";
 
 /** A client's knowledge of the shards of objects. */
 export interface ObjectShards {
-  /** The shard that has a key now, in the keyspace that `shardId` had. */
+  /** Returns the current shard of a key, in the keyspace that `shardId` belonged to. */
   locate(shardId: ShardId, key: string): ShardId;
   learnLeader(shardId: ShardId, leader: KnownLeader | undefined): void;
 }
@@ -54,7 +54,7 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
 
   locate(): ShardId {
     const call = this.#call;
-    // An operation is meant for its shard, and not for a key.
+    // An administrative operation addresses a shard, so it does not follow a key.
     if (isOperationCall(call) || call.type === BROWSER_MARK + OPERATION_TYPE) return call.shardId;
     const shardId = this.#shards.locate(call.shardId, call.key);
     if (shardId !== call.shardId) this.#call = { ...call, shardId };
@@ -74,7 +74,8 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
   }
 
   explain(error: unknown): unknown {
-    // The hosts that have the method can only say that they do not lead.
+    // If the leader lacks the method, the followers that have it only report that they do not lead. The leader's error
+    // is more useful.
     const isFollower = isOpError(error) && error.code === "DL_ERR_NOT_LEADER";
     return this.#silent?.explain(isFollower ? (this.#deploying ?? error) : error) ?? error;
   }

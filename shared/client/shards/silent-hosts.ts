@@ -30,7 +30,9 @@ export class SilentHosts {
     return !this.#areTooMany() || this.#silent.has(address);
   }
 
-  /** True if the call is one silence away from its limit, so that it should only go to a host that answers pings. */
+  /**
+   * True if one more silent host would reach `HOSTS_MAX`, so that the call should only go to a host that answers pings.
+   */
   needsCheck(address: string): boolean {
     return this.#silent.size > 0 && !this.#silent.has(address);
   }
