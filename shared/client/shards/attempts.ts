@@ -358,7 +358,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
     } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);
-    if (this.#last === undefined || !saysMore(this.#last, error)) this.#last = error;
+    if (this.#last === undefined || !isMoreInformative(this.#last, error)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
     if (hasReason(error, "tooNew")) this.#tooNew = error;
     else this.#mayBeServed ||= isOfShard(error);
@@ -434,7 +434,7 @@ function isUnreached(error: unknown): boolean {
 }
 
 /** True if the caller learns more from the earlier of two errors. */
-function saysMore(earlier: OpError, later: OpError): boolean {
+function isMoreInformative(earlier: OpError, later: OpError): boolean {
   // While the disk of a leader is full, its followers can only say that they do not lead.
   if (earlier.code === "DL_ERR_DISK_FULL" && later.code === "DL_ERR_NOT_LEADER") return true;
   // A replica of the shard knows more than a host without one.
