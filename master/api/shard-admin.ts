@@ -204,8 +204,9 @@ export async function moveLeader({ env, master, view }: AdminContext, request: L
     const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
     const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
     await master.store.commit({ ...event, subject: `shard:${shardId}`, text, atMs: env.wallClockMs() });
-    master.loop.requestLeader(shardId, replicaId);
   }
+  // Balancing must also leave a leader alone that is on the chosen host already.
+  if (!dryRun) master.loop.requestLeader(shardId, replicaId);
   return { replicaId, leads, plan: [...lines] };
 }
 

@@ -47,6 +47,8 @@ export type Witness = Pick<HostReport, "hostId" | "highestMasterLineage" | "high
 /** The read-only part, for the planner. */
 export interface ReportView {
   readonly highestReplicaId: ReplicaId;
+  /** Grows whenever a replica reports that it has become the leader. */
+  readonly leaderChanges: number;
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
   /** Includes hosts that have only sent deltas. */
@@ -96,6 +98,7 @@ const NOTHING = new StoredReplicas();
 
 export class ReportStore implements ReportView {
   readonly history = new LoadHistory();
+  leaderChanges = 0;
   readonly #hosts = new Map<HostId, HostEntry>();
   /** Hosts that have not sent a full report. */
   readonly #strangers = new Map<HostId, Witness>();
@@ -145,6 +148,7 @@ export class ReportStore implements ReportView {
 
   #note(hostId: HostId, was: ClusterInfo | undefined, row: ClusterInfo): void {
     if (was === undefined || !isEquivalentRow(was, row, this.#heardMs)) this.#changed.add(row.shardId);
+    if (row.isLeader && (was?.isLeader !== true || was.pending !== row.pending)) this.leaderChanges += 1;
     if (row.isLeader) this.#formerLeaders.delete(row.shardId);
     else if (was !== undefined) this.#keepIfLastLeader(hostId, was);
   }

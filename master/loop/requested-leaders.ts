@@ -7,10 +7,12 @@ import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { ReportView } from "../detect/index.js";
 
 const ORDER_MS = 30_000;
+/** The planner must see each request, also one that is fulfilled from the start, so that balancing respects the choice. */
+const KEPT_MS_MIN = 2_000;
 
 interface Order {
   readonly replicaId: ReplicaId;
-  readonly untilMs: TimeMs;
+  readonly atMs: TimeMs;
 }
 
 export class RequestedLeaders {
@@ -23,14 +25,14 @@ export class RequestedLeaders {
 
   /** Replaces an earlier order for the shard. */
   add(shardId: ShardId, replicaId: ReplicaId): void {
-    this.#orders.set(shardId, { replicaId, untilMs: this.#env.now() + ORDER_MS });
+    this.#orders.set(shardId, { replicaId, atMs: this.#env.now() });
   }
 
   /** Removes the orders that are done or too old, and returns the others. */
   open(reports: Pick<ReportView, "leaderOf">): ReadonlyMap<ShardId, ReplicaId> {
-    for (const [shardId, { replicaId, untilMs }] of this.#orders) {
+    for (const [shardId, { replicaId, atMs }] of this.#orders) {
       const leads = reports.leaderOf(shardId, () => true)?.info.replicaId === replicaId;
-      if (leads || this.#env.now() >= untilMs) this.#orders.delete(shardId);
+      if (this.#env.now() - atMs >= (leads ? KEPT_MS_MIN : ORDER_MS)) this.#orders.delete(shardId);
     }
     return new Map([...this.#orders].map(([shardId, { replicaId }]) => [shardId, replicaId]));
   }

@@ -101,7 +101,8 @@ test("maintenance: leaders leave, replicas stay, nothing is repaired until it en
   const world = World.ready(4, many(12));
   settled(world);
   quiet(world);
-  const host = ["h1", "h2", "h3", "h4"].find((h) => ledOn(world, h) > 3) ?? "";
+  const host = ["h1", "h2", "h3", "h4"].find((h) => ledOn(world, h) >= 3) ?? "";
+  world.transfers.length = 0;
   assert.notEqual(host, "");
   const before = world.commands.length;
   const untilMs = world.nowMs + 120_000;

@@ -6,8 +6,8 @@
 import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targetOf } from "../db/index.js";
-import { CurrentReports, type HostView } from "../detect/index.js";
-import { leastToleranceOf, type RetiredCounts, retiredCounts } from "./balance/balance-counts.js";
+import { CurrentReports, type HostView, type LeaderClaim } from "../detect/index.js";
+import { type RetiredCounts, retiredCounts } from "./balance/retired-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { makesNoProgress } from "./member-condition.js";
 import { PassMemory } from "./memory.js";
@@ -52,7 +52,6 @@ export class PlanContext {
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
   #additions: ReplicaAdditions | undefined;
   #retired: RetiredCounts | undefined;
-  #leastTolerance: number | undefined;
   #restraints: readonly Restraint[] | undefined;
   /** The number of repairs in flight, and their total weight. */
   repairsOpen = 0;
@@ -255,19 +254,21 @@ export class PlanContext {
     return this.#retired;
   }
 
-  get leastTolerance(): number {
-    this.#leastTolerance ??= leastToleranceOf(this.view.db);
-    return this.#leastTolerance;
-  }
-
-  /** Balancing leaves this choice alone for `coolMs`. */
+  /** Records an operator's choice of a leader, which balancing and the planner module leave alone for `coolMs`. */
   noteLeaderChosen(shardId: ShardId, replicaId: ReplicaId): void {
     this.memory.startCooldown(["leaderChosen", shardId]);
     this.memory.startCooldown(["chosenToLead", shardId, replicaId]);
   }
 
+  /** True if an operator is choosing a leader for the shard, or has chosen this one since its host last restarted. */
+  isLeaderChosen({ hostId, info: { shardId, replicaId } }: LeaderClaim): boolean {
+    if (this.view.requestedLeaders?.has(shardId) === true) return true;
+    const sinceReturnMs = this.nowMs - (this.host(hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY);
+    return this.memory.isCooling(["chosenToLead", shardId, replicaId], sinceReturnMs);
+  }
+
   /** True if another leadership transfer is within the total limit, and within the limit of the host `from`. */
-  mayTransfer(from: HostId = ""): boolean {
+  mayTransfer(from: HostId): boolean {
     const { transfersMax, transfersPerHostMax } = this.view.config;
     return this.#transfersTaken < transfersMax && (this.#transfers.get(from) ?? 0) < transfersPerHostMax;
   }

@@ -1,21 +1,21 @@
 /**
  * Decides whether a member may become the leader of its shard. The answer depends on the purpose of the transfer: an
  * optional transfer needs a flawless target, while a leader that must leave accepts almost any. The shard's placement rule
- * for leaders is checked separately.
+ * for leaders is checked separately, by `isPreferredLeader`.
  *
  * docs/internals/masters.md shows the same table, and a test compares the two.
  */
 import type { HostId } from "../../shared/types/ids.js";
+import type { ShardSpec } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { isTooOld } from "./host-levels.js";
 import type { MemberFacts } from "./member-facts.js";
+import { fits } from "./placement/placement-rules.js";
 import type { ShardFacts } from "./shard-facts.js";
 
 export type LeaderPurpose =
-  /** Evens out leaders or load in a calm cluster. */
+  /** Follows the shard's rule for leaders, or evens out leaders or load. */
   | "balance"
-  /** Gives a host its share after an orderly restart, or spreads the leaders of new shards. */
-  | "return"
   /** The current leader has to give up the leadership, for example because its host is drained. */
   | "evacuate"
   /** An operator or the planner module has named the member. */
@@ -31,28 +31,29 @@ type Row = Readonly<Record<LeaderPurpose, Eligibility>>;
 /** If several rows forbid a transfer, the first one is reported to the operator. */
 // biome-ignore format: the columns are aligned
 export const LEADER_ELIGIBILITY = {
-  notLive:        { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
-  unconfirmed:    { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
-  applyTrouble:   { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
-  unchecked:      { balance: "no",  return: "no",  evacuate: "last",   admin: "yes", cutOff: "yes" },
-  behind:         { balance: "yes", return: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
-  hostEvacuated:  { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
-  hostNotUp:      { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
-  hostRestarted:  { balance: "no",  return: "yes", evacuate: "yes",    admin: "yes", cutOff: "no" },
-  diskFull:       { balance: "no",  return: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
-  hostSlow:       { balance: "no",  return: "no",  evacuate: "last",   admin: "no",  cutOff: "yes" },
-  hostCold:       { balance: "no",  return: "yes", evacuate: "second", admin: "yes", cutOff: "yes" },
-  largeSnapshot:  { balance: "yes", return: "yes", evacuate: "second", admin: "yes", cutOff: "yes" },
-  hostNotInUse:   { balance: "no",  return: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
-  hostCrashed:    { balance: "yes", return: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+  notLive:        { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  unconfirmed:    { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
+  applyTrouble:   { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  unchecked:      { balance: "no",  evacuate: "last",   admin: "yes", cutOff: "yes" },
+  behind:         { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+  hostEvacuated:  { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  hostNotUp:      { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
+  hostRestarted:  { balance: "yes", evacuate: "yes",    admin: "yes", cutOff: "no" },
+  diskFull:       { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "yes" },
+  hostSlow:       { balance: "no",  evacuate: "last",   admin: "no",  cutOff: "yes" },
+  hostCold:       { balance: "yes", evacuate: "second", admin: "yes", cutOff: "yes" },
+  largeSnapshot:  { balance: "yes", evacuate: "second", admin: "yes", cutOff: "yes" },
+  hostNotInUse:   { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+  hostCrashed:    { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
+  hostNew:        { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
 } as const satisfies Record<string, Row>;
 
 /** A fact about a member or its host that may speak against its leadership. */
 export type LeaderConcern = keyof typeof LEADER_ELIGIBILITY;
 
 const CONCERNS = Object.keys(LEADER_ELIGIBILITY) as readonly LeaderConcern[];
-/** A host counts as recently crashed for this long after its return. */
-const CRASHED_MS = 300_000;
+/** The least `leaderHandicap` of a member that is a last choice. */
+export const LAST_CHOICE = 2;
 
 type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unchecked" | "progress">;
 type CandidateShard = Pick<ShardFacts, "leader">;
@@ -85,13 +86,31 @@ export function leaderHandicap(
 ): number {
   const is = (choice: Eligibility): boolean =>
     CONCERNS.some((concern) => LEADER_ELIGIBILITY[concern][purpose] === choice && applies(ctx, concern, shard, member));
-  return (is("last") ? 2 : 0) + (is("second") ? 1 : 0);
+  return (is("last") ? LAST_CHOICE : 0) + (is("second") ? 1 : 0);
 }
 
 /** True if the host may be given replicas and leaders that it does not have to take. */
 export function isInUse(ctx: PlanContext, hostId: HostId): boolean {
   if (ctx.view.db.hosts.get(hostId)?.admitted !== true || ctx.host(hostId)?.state === "Isolated") return false;
   return !isTooOld(ctx.view, hostId) && ctx.steadyDataSet(hostId) !== undefined && !ctx.isAvoided(hostId);
+}
+
+/** True if the shard has no rule for leaders, or the host matches it. */
+export function isPreferredLeader(ctx: PlanContext, spec: ShardSpec, hostId: HostId): boolean {
+  const rule = spec.placement.length === 0 ? undefined : ctx.rules(spec).leader;
+  if (rule === undefined) return true;
+  const host = ctx.view.db.hosts.get(hostId);
+  return host !== undefined && fits(host, rule);
+}
+
+/**
+ * A cold process leads slowly, so a host that joins warm ones warms up first. After an orderly restart it does not: in a
+ * rolling restart, the last warm host would have to lead everything.
+ */
+function isNew(ctx: PlanContext, hostId: HostId): boolean {
+  const { returnedMs, crashedMs } = ctx.host(hostId) ?? {};
+  if (!ctx.isCold(hostId) || (returnedMs !== undefined && returnedMs !== crashedMs)) return false;
+  return ctx.hosts.some((other) => ctx.current.has(other.hostId) && !ctx.isCold(other.hostId));
 }
 
 function applies(ctx: PlanContext, concern: LeaderConcern, { leader }: CandidateShard, member: Candidate): boolean {
@@ -127,12 +146,14 @@ function appliesToHost(ctx: PlanContext, concern: LeaderConcern, hostId: HostId)
       return ctx.slow.hosts.has(hostId);
     case "hostCold":
       return ctx.isCold(hostId);
+    case "hostNew":
+      return isNew(ctx, hostId);
     case "largeSnapshot":
       return ctx.incomingLarge(hostId) > 0;
     case "hostNotInUse":
       return !isInUse(ctx, hostId);
     case "hostCrashed":
-      return ctx.nowMs - (ctx.host(hostId)?.crashedMs ?? Number.NEGATIVE_INFINITY) < CRASHED_MS;
+      return ctx.nowMs - (ctx.host(hostId)?.crashedMs ?? Number.NEGATIVE_INFINITY) < ctx.view.config.calmMs;
     case "notLive":
     case "unconfirmed":
     case "applyTrouble":

@@ -6,8 +6,8 @@ import type { PlanView } from "./types.js";
 
 export { type AcceptedLeader, requestLeader } from "./admin/leader-move.js";
 export { type AcceptedMove, type MoveRequest, requestMove } from "./admin/replica-move.js";
-export { retiredCounts } from "./balance/balance-counts.js";
 export { type Thrash, thrashOf } from "./balance/balance-thrash.js";
+export { retiredCounts } from "./balance/retired-counts.js";
 export { type CapacityNotes, capacityNotes, hostWarnings } from "./capacity-notes.js";
 export { removalInMs } from "./dead-hosts.js";
 export { DirtyShards } from "./dirty-shards.js";

@@ -10,19 +10,13 @@
  */
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { ResourceName } from "./placement/resources.js";
+import { NO_WAITS, type Wait } from "./waits.js";
 
 /** Why the leadership moves before a step. */
 export type TransferPurpose = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
-type ClusterTimer = "calm" | "leadersUneven" | "loadUneven";
-type ClusterCooldown =
-  | "balanceRound"
-  | "smallMoves"
-  | "leaderReturn"
-  | "leadersMoved"
-  | "leadersChecked"
-  | "hotLeaderMoved"
-  | "hotFollowerMoved";
+type ClusterTimer = "calm" | "loadUneven";
+type ClusterCooldown = "balanceRound" | "smallMoves" | "leaderRound" | "hotLeaderMoved" | "hotFollowerMoved";
 
 type HostTimer =
   | "removable"
@@ -50,7 +44,7 @@ type MemberTimer =
   | "unheard"
   | "nextLeader"
   | ZombieTimer;
-type MemberCooldown = "restarted" | "chosenToLead";
+type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";
 
 /** The planner module has moved a shard's replica, or its leadership, away from a host. */
 type DepartureCooldown = "replica" | "leader";
@@ -108,7 +102,9 @@ type CooldownKey =
   | readonly [ClusterCooldown]
   | readonly [HostCooldown, HostId, incarnation: number | undefined]
   | readonly [ShardCooldown, ShardId]
-  | readonly ["leaderOffered", ShardId, HostId, lastReturnMs: number]
+  | readonly ["hostRelieved", HostId, returnedMs: number | undefined]
+  | readonly ["noMoveBetween", from: HostId, to: HostId]
+  | readonly ["transferFailed", ShardId, to: HostId, returnedMs: number | undefined]
   | readonly [MemberCooldown, ShardId, ReplicaId]
   | readonly [`${DepartureCooldown}Left`, ShardId, HostId];
 
@@ -124,12 +120,29 @@ export interface BrokenLink {
   readonly atMs: number;
 }
 
-/** A transfer that balance/leader-return.ts has requested, and that the reports do not fully show yet. */
-export interface LeaderOffer {
+/** A transfer that leader balancing has requested, and its target. */
+export interface LeaderTransfer {
   readonly shardId: ShardId;
-  readonly from: { readonly hostId: HostId; readonly replicaId: ReplicaId };
-  readonly to: LeaderOffer["from"];
+  readonly hostId: HostId;
+  readonly replicaId: ReplicaId;
   readonly atMs: number;
+}
+
+/** The time in which a host gets no leaders, because transfers to it have failed. */
+export interface LeaderBackoff {
+  readonly sinceMs: number;
+  readonly untilMs: number;
+}
+
+/** What leader balancing keeps from one round to the next. */
+export interface LeaderBalanceMemory {
+  readonly lastRound: readonly LeaderTransfer[];
+  /** The recent transfers that have not failed so far, at most one for each shard. */
+  readonly watched: readonly LeaderTransfer[];
+  readonly backoffs: ReadonlyMap<HostId, LeaderBackoff>;
+  /** The inputs of the last round, if it found nothing to do and nothing to wait for. */
+  readonly balancedAt: string | undefined;
+  readonly waits: readonly Wait[];
 }
 
 /** Pass in what the last plan returned. All times are those of the effective clock. */
@@ -139,7 +152,9 @@ export interface PlanMemory {
   readonly shards: ReadonlyMap<ShardId, Readonly<ShardMemory>>;
   readonly cooldowns: ReadonlyMap<string, Cooldown>;
   readonly brokenLinks: ReadonlyMap<string, BrokenLink>;
-  readonly leaderOffers: readonly LeaderOffer[];
+  readonly leaderBalance: LeaderBalanceMemory;
+  /** Why the replicas are uneven. It is shown until the next round of balancing. */
+  readonly replicaWaits: readonly Wait[];
 }
 
 export const NO_MEMORY: PlanMemory = {
@@ -148,7 +163,8 @@ export const NO_MEMORY: PlanMemory = {
   shards: new Map(),
   cooldowns: new Map(),
   brokenLinks: new Map(),
-  leaderOffers: [],
+  leaderBalance: { lastRound: [], watched: [], backoffs: new Map(), balancedAt: undefined, waits: NO_WAITS },
+  replicaWaits: NO_WAITS,
 };
 
 /** The timers of one owner during a pass. */
@@ -193,7 +209,8 @@ export class OwnerTimers<Name extends string> {
 /** Reads the memory of the last pass, and builds the memory for the next one. */
 export class PassMemory {
   readonly cluster: OwnerTimers<ClusterTimer>;
-  readonly leaderOffers: LeaderOffer[] = [];
+  leaderBalance: LeaderBalanceMemory;
+  replicaWaits = NO_WAITS;
   readonly #last: PlanMemory;
   readonly #nowMs: number;
   readonly #coolMs: number;
@@ -208,6 +225,7 @@ export class PassMemory {
     this.#last = last;
     this.#nowMs = nowMs;
     this.#coolMs = coolMs;
+    this.leaderBalance = last.leaderBalance;
     this.cluster = new OwnerTimers(nowMs, last.cluster, () => this.#cluster);
   }
 
@@ -279,7 +297,8 @@ export class PassMemory {
       cluster: this.#cluster,
       hosts: this.#hosts,
       shards: this.#shards,
-      leaderOffers: this.leaderOffers,
+      leaderBalance: this.leaderBalance,
+      replicaWaits: this.replicaWaits,
       cooldowns: merge(last.cooldowns, this.#cooldowns, ({ expiresMs }) => nowMs < expiresMs),
       brokenLinks: merge(last.brokenLinks, this.#brokenLinks, ({ atMs }) => nowMs - atMs < this.#coolMs),
     };

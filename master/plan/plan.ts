@@ -6,7 +6,7 @@
  * Order of actions: registry and confirmed membership → create → restart in place → continue open operations → open new
  * operations, smallest margin first → move leaders off hosts that are taken out of use → stop and remove zombies
  * (replicas that are not members) → relieve hosts that are short of room → follow the operator's planner module →
- * return leaders to restarted hosts → balance.
+ * balance leaders → balance replicas.
  *
  * Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
@@ -16,8 +16,8 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type ConfirmEntry, isReplicaId, openSplits } from "../db/index.js";
 import { transferRequestedLeaders } from "./admin/leader-move.js";
 import { followPlanner } from "./admin/planner-moves.js";
-import { balance } from "./balance/balance.js";
-import { returnLeaders } from "./balance/leader-return.js";
+import { balanceLeaders } from "./balance/balance-leaders.js";
+import { balanceReplicas } from "./balance/balance-replicas.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
 import { relieve } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
@@ -84,10 +84,11 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
-  const isRepairing = queue.length > 0 || ctx.repairsOpen > 0;
-  const returning = yield* returnLeaders(ctx, isRepairing);
-  const balanced = yield* balance(ctx, isRepairing || isSplitting(view, opened));
-  notDone.push(...balanced.waits.map(ofPlanner));
+  const leaders = yield* balanceLeaders(ctx);
+  // A repair that has no place, or that waits for its next attempt, cannot advance and does not delay balancing.
+  const isRepairing = ctx.repairsOpen + backlog.inAll + backlog.perHost > 0;
+  const moves = yield* balanceReplicas(ctx, isRepairing || isSplitting(view, opened), leaders.stuck);
+  notDone.push(...[...ctx.memory.leaderBalance.waits, ...ctx.memory.replicaWaits].map(ofPlanner));
   const actions: PlannedAction[] = [
     ...news,
     ...confirms(ctx, passes),
@@ -102,8 +103,8 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
     ...tombstones.actions(),
     ...relieving,
     ...followed,
-    ...returning,
-    ...balanced.actions,
+    ...leaders.actions,
+    ...moves,
     ...removeDeadHosts(ctx),
   ];
   const allowed = view.observeOnly === "" ? actions : actions.filter(isWatching);

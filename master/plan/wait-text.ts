@@ -16,10 +16,13 @@ import type {
   HostObstacle,
   HostShortage,
   InitialState,
+  LeaderBalanceObstacle,
+  LeaderlessHostCause,
   LeadObstacle,
   ModuleStep,
   MoveObstacle,
   ReliefObstacle,
+  ReplicaBalanceObstacle,
   SplitObstacle,
   SplitPreparation,
   UnknownSplit,
@@ -87,6 +90,17 @@ const WAITS: Texts<Wait> = {
   relief: ({ hostId, obstacles }) =>
     `host ${hostId} is low on disk space or heap, and keeps its replicas: ${reliefText(obstacles)}`,
   balancing: ({ obstacle }) => balanceText(obstacle),
+  unevenLeaders: ({ shards, most, fewest, obstacles }) => {
+    const counts = `${most.hostId} leads ${most.count}, ${fewest.hostId} leads ${fewest.count}`;
+    const causes = obstacles.map((obstacle) => LEADER_BALANCE_TEXTS[obstacle]).join("; ");
+    return `the leaders of ${shards} are uneven (${counts}): ${causes || NO_BETTER_LEADERS}`;
+  },
+  noLeadersForHost: ({ hostId, cause }) => `host ${hostId} gets no leaders for now: ${LEADERLESS_HOST_TEXTS[cause]}`,
+  unevenReplicas: ({ most, fewest, obstacles }) => {
+    const counts = `${most.hostId} has ${most.count}, ${fewest.hostId} has ${fewest.count}`;
+    const causes = obstacles.map((obstacle) => REPLICA_BALANCE_TEXTS[obstacle]).join("; ");
+    return `the replicas are uneven (${counts}): ${causes || REPLICA_BALANCE_TEXTS.changing}`;
+  },
   moduleFailed: ({ problem }) => problem,
 
   held: ({ reason }) => `held by an operator: ${reason}`,
@@ -295,6 +309,38 @@ const balanceText = renderer<BalanceObstacle>({
   hostAway: ({ hostId, state }) => `balancing waits: host ${hostId} is ${state}`,
   notCalm: ({ calmMs }) => `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`,
 });
+
+const NO_BETTER_LEADERS =
+  "every transfer that would help lacks a voter on its target, breaks a placement rule, or makes other leaders less even";
+
+const LEADER_BALANCE_TEXTS: Readonly<Record<LeaderBalanceObstacle, string>> = {
+  window: WINDOW,
+  hostsFailing: "many hosts keep failing",
+  limit: "the limit of concurrent transfers is reached",
+  held: "shards are held",
+  chosen: "an operator has recently chosen leaders",
+  failed: "transfers have recently failed",
+  changing: "shards are changing their members or sending snapshots",
+  notReady: "followers are behind or unhealthy",
+  hot: "hot shards would make a host too busy",
+};
+
+const LEADERLESS_HOST_TEXTS: Readonly<Record<LeaderlessHostCause, string>> = {
+  hostCrashed: "it has recently crashed",
+  hostNew: "it has only just started",
+  diskFull: "its disk is full",
+  unhealthy: "it is not in use, or has recently been unreachable or unhealthy",
+  transfersFailed: "it has refused leaders, or lost them again; a restart of the host ends the wait",
+};
+
+const REPLICA_BALANCE_TEXTS: Readonly<Record<ReplicaBalanceObstacle, string>> = {
+  placement: "shards are on both hosts already, or their zones, machines, apps or rules keep them from the second",
+  capacity: "the second host lacks capacity",
+  heldBack: "shards are held, or have a rule balance=off or balance=planner",
+  movedRecently: "shards were moved a short time ago, or away from the second host",
+  changing: "shards are under-replicated or changing their members",
+  moveLimit: "other shards are about to move",
+};
 
 export function reliefText(obstacles: readonly ReliefObstacle[]): string {
   return obstacles.map(reliefObstacleText).join("; ");

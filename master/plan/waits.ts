@@ -44,6 +44,9 @@ type PlannerWait =
   | GrowthWait
   | Case<"relief", { hostId: HostId; obstacles: readonly ReliefObstacle[] }>
   | Case<"balancing", { obstacle: BalanceObstacle }>
+  | Case<"unevenLeaders", Imbalance & { shards: string; obstacles: readonly LeaderBalanceObstacle[] }>
+  | Case<"noLeadersForHost", { hostId: HostId; cause: LeaderlessHostCause }>
+  | Case<"unevenReplicas", Imbalance & { obstacles: readonly ReplicaBalanceObstacle[] }>
   | Case<"moduleFailed", { problem: string }>;
 
 export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
@@ -154,6 +157,27 @@ export type BalanceObstacle =
   | Case<"repairs" | "window" | "hostsMissing" | "hostsFailing">
   | Case<"hostAway", { hostId: HostId; state: HostState }>
   | Case<"notCalm", { calmMs: number }>;
+
+/** The two hosts whose numbers of leaders or replicas differ the most. */
+export type Imbalance = Readonly<Record<"most" | "fewest", { readonly hostId: HostId; readonly count: number }>>;
+
+/** Why balancing skips the transfer of a leader, or all transfers. */
+export type LeaderBalanceObstacle =
+  | "window"
+  | "hostsFailing"
+  | "limit"
+  | "held"
+  | "chosen"
+  | "failed"
+  | "changing"
+  | "notReady"
+  | "hot";
+
+/** Why balancing gives a running host no leaders. */
+export type LeaderlessHostCause = "hostCrashed" | "hostNew" | "diskFull" | "unhealthy" | "transfersFailed";
+
+/** Why balancing does not move a replica between two hosts. */
+export type ReplicaBalanceObstacle = "placement" | "capacity" | "heldBack" | "movedRecently" | "changing" | "moveLimit";
 
 export type ReliefObstacle =
   | Case<"restrained", { restraint: Restraint }>

@@ -413,9 +413,9 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "leaders-do-not-return",
-    file: "master/plan/balance/leader-return.ts",
-    find: "const RETURN_MS = 300_000;",
-    replace: "const RETURN_MS = 0;",
+    file: "master/plan/eligibility.ts",
+    find: "(ctx.host(hostId)?.crashedMs ?? Number.NEGATIVE_INFINITY)",
+    replace: "(ctx.host(hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY)",
     invariant: "a host leads nothing for minutes after an orderly restart (M19)",
     tests: ["test/sim/system/leader-return.integration.test.ts"],
   },

@@ -22,6 +22,7 @@ const OPERATIONS_MAX = 12;
 const EVENTS_MAX = 20;
 const NOTES_MAX = 20;
 const REASON_LENGTH_MAX = 200;
+const IMBALANCES: ReadonlySet<string> = new Set(["unevenLeaders", "unevenReplicas"]);
 
 export interface About {
   readonly deploymentId: number;
@@ -57,8 +58,10 @@ export function* overview(dashboard: DashboardContext): Sliced<object> {
   const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
-  // Reasons that concern the whole deployment.
-  const notes = plan.notDone.filter((reason) => reason.shardId === 0).map(({ waits }) => waitsText(waits));
+  // Reasons that concern the whole deployment. Placement rules can cause a permanent imbalance, which only `plan` shows.
+  const notes = plan.notDone
+    .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
+    .map(({ waits }) => waitsText(waits));
   const hosts = yield* hostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
   const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);

@@ -9,10 +9,10 @@ import { OpError } from "../../../shared/errors.js";
 import { troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { PlanContext } from "../context.js";
-import { type LeaderConcern, leaderObstacle } from "../eligibility.js";
+import { isPreferredLeader, type LeaderConcern, leaderObstacle } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import { filterText, fits } from "../placement/placement-rules.js";
+import { filterText } from "../placement/placement-rules.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { NotDone, PlannedAction, PlanView } from "../types.js";
 import { leadObstacleText } from "../wait-text.js";
@@ -59,10 +59,7 @@ export function whyNotLead(ctx: PlanContext, facts: LedShard, target: MemberFact
   if (concern !== undefined) return describeConcern(ctx, target, concern);
   const { shard, voters } = facts;
   const rule = ctx.rules(shard.spec).leader;
-  const isPreferred = ({ hostId: at }: MemberFacts): boolean => {
-    const host = ctx.view.db.hosts.get(at);
-    return rule === undefined || (host !== undefined && fits(host, rule));
-  };
+  const isPreferred = ({ hostId }: MemberFacts): boolean => isPreferredLeader(ctx, shard.spec, hostId);
   if (
     rule === undefined ||
     isPreferred(target) ||

@@ -25,6 +25,7 @@ test("retired shards are neither counted nor moved", () => {
     const times = { pauseMaxMs: 1, begunAtMs: 0, changedAtMs: 0 };
     world.state.splits.set(shardId, { shardId, splitId: shardId, keyspace: "", stage: "done", children: [], ...times });
   }
+  world.transfers.length = 0;
   leadFrom(world, "h1");
   join(world, 4);
   rest(world);

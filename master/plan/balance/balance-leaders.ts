@@ -1,170 +1,138 @@
 /**
- * Balances leaderships: first to hosts that match the shard's rule for leaders, then from hosts with many leaders to
- * hosts with few, and if these are even, from busy hosts to less busy ones.
+ * The leader balancer. It compares the actual leaders with the desired ones, and does not ask how a difference arose. A
+ * transfer copies no data, so it does not wait for a calm cluster either. Where aims conflict, this order decides:
  *
- * The counts in reports lag behind. So this works in rounds, and after each round waits until all hosts have reported
- * again. A shard whose leadership was transferred is not balanced again for `coolMs`.
+ * 1. An operator's choice of a leader stays (leader-round.ts).
+ * 2. Leaders follow their placement rules, as far as healthy hosts (../eligibility.ts) allow.
+ * 3. Hot shards leave busy hosts, and do not return (hot-shards.ts).
+ * 4. All hosts lead equally many shards (even-leaders.ts).
+ * 5. The same holds for each keyspace, and for the other shards of each app.
+ *
+ * It works in rounds. A round begins only when the reports show the result of the previous one.
  */
-import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import { retirementOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { hostObstacle, isPreferredLeader } from "../eligibility.js";
 import type { PlannedAction } from "../types.js";
-import { CPU_GAP_PERCENT, relieveHot, type StuckShard } from "./hot-shards.js";
-import {
-  type Counts,
-  candidates,
-  countOf,
-  factsIfLeaderMovable,
-  give,
-  isWanted,
-  type Led,
-  mayLead,
-  type Round,
-  toleranceOf,
-} from "./leader-round.js";
+import type { LeaderlessHostCause, Wait } from "../waits.js";
+import { extremesOf } from "./balance-counts.js";
+import { isCpuUneven } from "./cpu-loads.js";
+import { evenOut } from "./even-leaders.js";
+import { relieveHotHosts, type StuckShard } from "./hot-shards.js";
+import { isInFlight, reviewTransfers } from "./leader-backoff.js";
+import { LeaderRound } from "./leader-round.js";
 
-/**
- * Pause after a round without result, per shard. Checking a shard takes some microseconds, so these checks never use
- * more than a few percent of a core.
- */
-const MS_PER_SHARD = 0.1;
+/** The pause after a round with transfers, and after one without. The time per shard bounds the CPU use of rounds. */
+const PAUSE = { active: { ms: 200, msPerShard: 0.01 }, idle: { ms: 1_000, msPerShard: 0.05 } };
+/** `plan` explains at most this many uneven groups, and as many hosts that get no leaders. */
+const EXPLAINED_MAX = 4;
 
 export interface LeaderBalance {
   readonly actions: readonly PlannedAction[];
-  /** The host of this shard is overloaded, and no transfer can help. */
-  readonly stuck: StuckShard | undefined;
+  readonly stuck?: StuckShard | undefined;
 }
 
-export function* balanceLeaders(ctx: PlanContext, hostIds: readonly HostId[]): Sliced<LeaderBalance> {
-  const { reportIntervalMs } = ctx.view.config.timing;
-  // Pause after a round that found nothing to do, because each round must look up the leader of every shard.
-  const restMs = MS_PER_SHARD * ctx.view.db.shards.size;
-  if (
-    ctx.memory.leaderOffers.length > 0 ||
-    ctx.memory.isCooling(["leadersMoved"], 4 * reportIntervalMs) ||
-    ctx.memory.isCooling(["leadersChecked"], restMs)
-  ) {
-    keepUneven(ctx);
-    return { actions: [], stuck: undefined };
+/** Leaves the reasons for the imbalances that remain in `ctx.memory.leaderBalance`. */
+export function* balanceLeaders(ctx: PlanContext): Sliced<LeaderBalance> {
+  const { memory, view } = ctx;
+  const last = memory.leaderBalance;
+  if (!ctx.mayPlan) {
+    memory.leaderBalance = { ...last, balancedAt: undefined, waits: [] };
+    return { actions: [] };
   }
-  const counts = new Map<HostId, number>(hostIds.map((hostId) => [hostId, ctx.leaderCount(hostId)]));
-  // Hosts report their number of leaders and their load. While both are even, only placement rules can require a
-  // transfer.
-  const onlyRules = isEven(ctx, counts) && findCpuExtremes(ctx, counts) === undefined;
-  if (!onlyRules) for (const hostId of hostIds) counts.set(hostId, 0);
-  const led: Led[] = [];
-  const shards = ctx.view.db.shards.values();
-  for (const shard of onlyRules ? yield* filterSliced(shards, ({ spec }) => spec.placement.length > 0) : shards) {
+  if (memory.isCooling(["leaderRound"]) || last.lastRound.some((transfer) => isInFlight(ctx, transfer))) {
+    memory.cluster.keep("loadUneven");
+    return { actions: [] };
+  }
+  const eligible = ctx.hosts.map(({ hostId }) => hostId).filter((hostId) => !hostObstacle(ctx, hostId, "balance"));
+  const isHot = isCpuUneven(ctx, eligible) && memory.cluster.hasLasted("loadUneven", view.config.calmMs);
+  const stop = whyStopped(ctx);
+  // Counting the leaders of all shards is most of the work, so an idle master skips it until one of its inputs changes.
+  const inputs = [view.db.revision, view.reports.leaderChanges, stop, ...eligible].join();
+  if (inputs === last.balancedAt && !isHot) {
+    memory.startCooldown(["leaderRound"], PAUSE.idle.ms);
+    return { actions: [] };
+  }
+  const { watched, backoffs } = reviewTransfers(ctx, new Set(eligible));
+  const receivers = eligible.filter((hostId) => ctx.nowMs >= (backoffs.get(hostId)?.untilMs ?? 0));
+  const round = new LeaderRound(ctx, new Set(receivers));
+  yield* round.countLeaders();
+  const stuck = stop === undefined ? yield* improve(round, isHot) : undefined;
+  const { actions, transfers, total, isCutShort } = round;
+  const transferred = new Set(transfers.map(({ shardId }) => shardId));
+  // Obstacles and backoffs can end without a change of the inputs, for example when a member has caught up.
+  const isWaiting = isCutShort || total.obstacles.size > 0 || receivers.length < eligible.length;
+  memory.leaderBalance = {
+    lastRound: transfers,
+    watched: [...watched.filter(({ shardId }) => !transferred.has(shardId)), ...transfers],
+    backoffs,
+    balancedAt: actions.length > 0 || isWaiting ? undefined : inputs,
+    waits: actions.length > 0 ? [] : [...explainHosts(round), ...explainTallies(round, stop)],
+  };
+  const pause = actions.length > 0 ? PAUSE.active : PAUSE.idle;
+  memory.startCooldown(["leaderRound"], Math.max(pause.ms, pause.msPerShard * view.db.shards.size));
+  return { actions, stuck };
+}
+
+function whyStopped({ view }: PlanContext): "window" | "hostsFailing" | undefined {
+  if (view.wallClockMs >= view.balanceUntilMs) return "window";
+  return view.detector.failingAlike === undefined ? undefined : "hostsFailing";
+}
+
+function* improve(round: LeaderRound, isHot: boolean): Sliced<StuckShard | undefined> {
+  yield* followRules(round);
+  const groups = [...round.groups.values()];
+  // If searches are cut short, each round must begin with another group.
+  groups.push(...groups.splice(0, round.ctx.pick(0, Math.max(1, groups.length))));
+  for (const tallies of [[round.total], groups]) {
+    // Single transfers come first, because a chain interrupts more shards for the same gain.
+    for (const lengthMax of [1, Number.POSITIVE_INFINITY])
+      for (const tally of tallies) yield* evenOut(round, tally, lengthMax);
+  }
+  // The load in the reports does not show the effect of this round's transfers yet.
+  return isHot && round.actions.length === 0 ? yield* relieveHotHosts(round) : undefined;
+}
+
+function* followRules(round: LeaderRound): Sliced<void> {
+  const { ctx, total } = round;
+  for (const led of round.misplaced) {
     yield;
-    const isCounted = !shard.tombstone && retirementOf(ctx.view.db, shard.shardId) === undefined;
-    const claim = isCounted ? ctx.current.leaderOf(shard.shardId) : undefined;
-    const count = claim === undefined ? undefined : counts.get(claim.hostId);
-    if (claim === undefined || count === undefined) continue;
-    counts.set(claim.hostId, count + 1);
-    led.push({ shard, hostId: claim.hostId, replicaId: claim.info.replicaId, load: claim.info.load });
-  }
-  const round: Round = { ctx, counts, actions: [], done: new Set() };
-  for (const one of led) {
-    yield;
-    preferred(round, one);
-  }
-  yield* spread(round, led);
-  const stuck = round.actions.length === 0 ? yield* relieve(round, led) : undefined;
-  ctx.memory.startCooldown([round.actions.length > 0 ? "leadersMoved" : "leadersChecked"]);
-  return { actions: round.actions, stuck };
-}
-
-/** Transfers the leadership to a host that matches the shard's rule for leaders, if a live voter is on one. */
-function preferred(round: Round, { shard, hostId }: Led): void {
-  const { ctx } = round;
-  const filters = shard.spec.placement.length === 0 ? undefined : ctx.rules(shard.spec).leader;
-  if (filters === undefined || isWanted(ctx, filters, hostId)) return;
-  const facts = factsIfLeaderMovable(ctx, shard);
-  if (facts === undefined) return;
-  const able = candidates(round, facts).filter((m) => isWanted(ctx, filters, m.hostId));
-  const best = able.sort((a, b) => countOf(round, a.hostId) - countOf(round, b.hostId))[0];
-  if (best !== undefined) give(round, facts, best, "a placement rule requires the leader there");
-}
-
-function isEven(ctx: PlanContext, counts: Counts): boolean {
-  return Math.max(...counts.values()) - Math.min(...counts.values()) <= toleranceOf({ ctx, counts });
-}
-
-/** Must be called in every pass that skips leader balancing. Otherwise the start time of an imbalance is lost. */
-export function keepUneven(ctx: PlanContext): void {
-  ctx.memory.cluster.keep("leadersUneven");
-  ctx.memory.cluster.keep("loadUneven");
-}
-
-/**
- * Acts only on a difference that persists: it may disappear by itself after elections, and an unstable deployment needs
- * no additional transfers.
- */
-function* spread(round: Round, led: readonly Led[]): Sliced<void> {
-  const { ctx, counts } = round;
-  if (isEven(ctx, counts) || !ctx.memory.cluster.hasLasted("leadersUneven", ctx.view.config.calmMs)) return;
-  const tolerance = toleranceOf(round);
-  for (const one of led) {
-    yield;
-    const { shard, hostId } = one;
-    const here = counts.get(hostId) ?? 0;
-    if (here - Math.min(...counts.values()) <= tolerance || round.done.has(shard.shardId)) continue;
-    const facts = factsIfLeaderMovable(ctx, shard);
-    if (facts === undefined) continue;
-    const better = candidates(round, facts)
-      .filter((m) => here - countOf(round, m.hostId) > tolerance && mayLead(ctx, one, m.hostId))
-      .sort((a, b) => countOf(round, a.hostId) - countOf(round, b.hostId))[0];
-    if (better !== undefined) give(round, facts, better, "that host has fewer leaders");
+    const preferred = led.targets.filter((hostId) => isPreferredLeader(ctx, led.shard.spec, hostId));
+    preferred.sort((a, b) => led.group.count(a) - led.group.count(b) || total.count(a) - total.count(b));
+    round.isCutShort ||= preferred.length > 0 && !ctx.mayTransfer(led.leader.hostId);
+    const to = preferred.find((hostId) => ctx.mayTransfer(led.leader.hostId) && round.canTransfer(led, hostId));
+    if (to !== undefined) round.transfer(led, to, "a placement rule requires the leader there");
   }
 }
 
-interface Extremes {
-  readonly coolest: HostId;
-  readonly hottest: HostId;
-  readonly apart: number;
-  readonly most: number;
+function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>): Wait[] {
+  const { ctx, total, groups, receivers } = round;
+  // Rules may keep a host from leading any of its shards, which is an imbalance too.
+  for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
+  return [total, ...(groups.size > 1 ? groups.values() : [])]
+    .flatMap(({ name, counts, tolerance, obstacles }): Wait[] => {
+      const uneven = extremesOf(counts, tolerance);
+      const causes = stop === undefined ? [...obstacles, ...(round.isCutShort ? ["limit" as const] : [])] : [stop];
+      return uneven === undefined ? [] : [{ kind: "unevenLeaders", shards: name, ...uneven, obstacles: causes }];
+    })
+    .slice(0, EXPLAINED_MAX);
 }
 
-/** The busiest and the least busy host; undefined if their difference is small. */
-function findCpuExtremes(ctx: PlanContext, counts: Counts): Extremes | undefined {
-  const effort = (hostId: HostId): number => ctx.view.reports.of(hostId)?.load.cpuPercent ?? 0;
-  const known = [...counts.keys()].filter((hostId) => effort(hostId) > 0).sort((a, b) => effort(a) - effort(b));
-  const [coolest, hottest] = [known[0], known.at(-1)];
-  if (coolest === undefined || hottest === undefined) return undefined;
-  const apart = effort(hottest) - effort(coolest);
-  return apart < CPU_GAP_PERCENT ? undefined : { coolest, hottest, apart, most: effort(hottest) };
-}
-
-/** Transfers leaderships from busy hosts to less busy ones: those of hot shards, or any if no loads are reported. */
-function* relieve(round: Round, led: readonly Led[]): Sliced<StuckShard | undefined> {
-  const { ctx } = round;
-  const efforts = findCpuExtremes(ctx, round.counts);
-  if (efforts === undefined || !ctx.memory.cluster.hasLasted("loadUneven", ctx.view.config.calmMs)) return undefined;
-  const isKnown = led.some(({ hostId, load }) => hostId === efforts.hottest && load !== undefined);
-  if (isKnown) return yield* relieveHot(round, led);
-  yield* relieveAny(round, led, efforts);
-  return undefined;
-}
-
-/**
- * Transfers leaderships from the busiest host to the least busy one, as long as the number of leaders stays even. This
- * limit guarantees that the transfers end: a host with busy shards only gets a few leaders fewer.
- */
-function* relieveAny(round: Round, led: readonly Led[], efforts: Extremes): Sliced<void> {
-  const { ctx } = round;
-  const { coolest, hottest } = efforts;
-  let { apart } = efforts;
-  const eachLeader = efforts.most / Math.max(1, countOf(round, hottest));
-  for (const one of led) {
-    yield;
-    // After one more transfer the number of leaders must still be even, and the difference in load smaller than before.
-    if (countOf(round, coolest) + 2 - countOf(round, hottest) > toleranceOf(round) || apart <= 2 * eachLeader) return;
-    if (one.hostId !== hottest || !mayLead(ctx, one, coolest)) continue;
-    const facts = factsIfLeaderMovable(ctx, one.shard);
-    const target = facts === undefined ? undefined : candidates(round, facts).find((m) => m.hostId === coolest);
-    if (facts === undefined || target === undefined) continue;
-    give(round, facts, target, "that host is less busy");
-    apart -= 2 * eachLeader;
-  }
+/** Names the running hosts that have replicas but less than their share of the leaders, and may not get more. */
+function explainHosts({ ctx, total, receivers }: LeaderRound): Wait[] {
+  const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
+    const concern = hostObstacle(ctx, hostId, "balance");
+    if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";
+    if (concern === "hostCrashed" || concern === "hostNew" || concern === "diskFull") return concern;
+    // The other causes are the operator's own doing, or have a line of their own.
+    return concern === "hostEvacuated" || concern === "hostSlow" || !ctx.current.has(hostId) ? undefined : "unhealthy";
+  };
+  return ctx.hosts
+    .filter(({ hostId }) => ctx.replicaCount(hostId) > 0 && total.count(hostId) < total.mean - total.tolerance)
+    .flatMap(({ hostId }): Wait[] => {
+      const cause = causeOf(hostId);
+      return cause === undefined ? [] : [{ kind: "noLeadersForHost", hostId, cause }];
+    })
+    .slice(0, EXPLAINED_MAX);
 }

@@ -1,102 +1,137 @@
 /**
- * One round of balancing leaderships: the shards with their leaders' hosts, the number of leaders of each host as it
- * will be after the round, and the transfers so far.
+ * One round of leader balancing: who leads each shard and who else could, and the transfers that the round has requested.
+ * All counts treat these transfers as done. A shard is transferred at most once in a round.
  */
-import type { ShardLoad } from "../../../shared/types/control.js";
-import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import type { ShardRecord } from "../../db/index.js";
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { HostId } from "../../../shared/types/ids.js";
+import { retirementOf, type ShardRecord } from "../../db/index.js";
+import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { leaderObstacle } from "../eligibility.js";
+import { isPreferredLeader, leaderObstacle } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
-import { fits, type HostFilter } from "../placement/placement-rules.js";
+import type { LeaderTransfer } from "../memory.js";
 import { isLeaderStalled } from "../repair/stalled.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
+import type { LeaderBalanceObstacle } from "../waits.js";
+import { groupNamer } from "./balance-counts.js";
+import { CpuLoads } from "./cpu-loads.js";
+import { LeaderTally, type LedShard } from "./leader-tally.js";
 
-export interface Led {
-  readonly shard: ShardRecord;
-  readonly hostId: HostId;
-  readonly replicaId: ReplicaId;
-  /** Undefined if the host does not report it. */
-  readonly load: ShardLoad | undefined;
-}
-
-export interface Round {
+export class LeaderRound {
   readonly ctx: PlanContext;
-  readonly counts: Map<HostId, number>;
-  readonly actions: PlannedAction[];
-  readonly done: Set<ShardId>;
-}
+  readonly total = new LeaderTally("all shards");
+  readonly groups = new Map<string, LeaderTally>();
+  /** The shards whose leader is on a host that their rule does not prefer. */
+  readonly misplaced: LedShard[] = [];
+  readonly cpu: CpuLoads;
+  readonly actions: PlannedAction[] = [];
+  readonly transfers: LeaderTransfer[] = [];
+  /** True once a transfer limit, or the limit of the search, has left work for the next round. */
+  isCutShort = false;
+  /** The number of pairs of hosts that searches have examined. */
+  searchSteps = 0;
+  /** The hosts that may get leaders. */
+  readonly receivers: ReadonlySet<HostId>;
+  readonly #facts = new Map<LedShard, ShardFacts>();
 
-export function isWanted(ctx: PlanContext, filters: readonly HostFilter[], hostId: HostId): boolean {
-  const host = ctx.view.db.hosts.get(hostId);
-  return host !== undefined && fits(host, filters);
-}
+  constructor(ctx: PlanContext, receivers: ReadonlySet<HostId>) {
+    this.ctx = ctx;
+    this.receivers = receivers;
+    this.cpu = new CpuLoads(ctx, receivers);
+  }
 
-/** True unless the shard's rule for leaders matches its host, but not the other one. */
-export function mayLead(ctx: PlanContext, { shard, hostId }: Pick<Led, "shard" | "hostId">, to: HostId): boolean {
-  const rule = shard.spec.placement.length === 0 ? undefined : ctx.rules(shard.spec).leader;
-  return rule === undefined || isWanted(ctx, rule, to) || !isWanted(ctx, rule, hostId);
-}
+  /** Leaders on hosts that are slow or taken out of use are left out, because leader-transfers.ts moves them away. */
+  *countLeaders(): Sliced<void> {
+    const { ctx } = this;
+    const { db } = ctx.view;
+    const isStaying = (hostId: HostId): boolean => !ctx.evacuationReason(hostId) && !ctx.slow.hosts.has(hostId);
+    const staying = new Set(ctx.hosts.map(({ hostId }) => hostId).filter(isStaying));
+    const groupOf = groupNamer(db);
+    for (const shard of db.shards.values()) {
+      yield;
+      const leader = shard.tombstone ? undefined : ctx.current.leaderOf(shard.shardId);
+      if (leader !== undefined && staying.has(leader.hostId) && retirementOf(db, shard.shardId) === undefined)
+        this.#add(shard, leader, groupOf(shard));
+    }
+  }
 
-export type Counts = ReadonlyMap<HostId, number>;
+  #add(shard: ShardRecord, leader: LeaderClaim, groupName: string): void {
+    const { ctx } = this;
+    const group = this.groups.get(groupName) ?? new LeaderTally(groupName);
+    this.groups.set(groupName, group);
+    const voters = ctx.heldBack(shard)?.kind === "balanceRule" ? [] : [...(shard.confirmed?.voters.values() ?? [])];
+    const isPreferred = (hostId: HostId): boolean => isPreferredLeader(ctx, shard.spec, hostId);
+    const isMisplaced = !isPreferred(leader.hostId);
+    const targets = voters.filter(
+      (hostId) => hostId !== leader.hostId && this.receivers.has(hostId) && (isMisplaced || isPreferred(hostId)),
+    );
+    const led: LedShard = { shard, leader, group, targets, isTransferred: false };
+    group.add(led);
+    this.total.add(led);
+    this.cpu.add(led);
+    if (isMisplaced) this.misplaced.push(led);
+  }
 
-/** Two hosts are uneven if they differ by more leaderships than this: 1 or 2, or 5 % of the mean. */
-export function toleranceOf(
-  { ctx, counts }: { readonly ctx: PlanContext; readonly counts: Counts },
-  least = ctx.leastTolerance,
-): number {
-  let sum = 0;
-  for (const count of counts.values()) sum += count;
-  return Math.max(least, Math.ceil((sum / counts.size) * 0.05));
-}
+  /** True if the voter on that host can take over now. Otherwise the obstacle is recorded for `plan`. */
+  canTransfer(led: LedShard, to: HostId): boolean {
+    if (led.isTransferred) return false;
+    const obstacle = this.#findObstacle(led, to);
+    if (obstacle !== undefined) this.noteObstacle(led, obstacle);
+    return obstacle === undefined;
+  }
 
-export function countOf({ counts }: Round, hostId: HostId): number {
-  return counts.get(hostId) ?? Number.MAX_SAFE_INTEGER;
-}
+  noteObstacle({ group }: LedShard, obstacle: LeaderBalanceObstacle): void {
+    for (const tally of [group, this.total]) tally.obstacles.add(obstacle);
+  }
 
-/**
- * Facts of a shard whose leader can transfer the leadership, and that has no open operation.
- * A member that was away may get a snapshot without an operation, and a new term would discard what it has received.
- */
-export function transferable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
-  if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) return undefined;
-  const facts = shardFacts(ctx, shard, shard.confirmed);
-  if (facts.leader === undefined || isLeaderStalled(facts)) return undefined;
-  return facts.leader.info.progress.some(({ copy }) => copy !== undefined) ? undefined : facts;
-}
+  #findObstacle(led: LedShard, to: HostId): LeaderBalanceObstacle | undefined {
+    const { ctx } = this;
+    const { shard, leader } = led;
+    if (ctx.holdOf(shard) !== undefined) return "held";
+    if (ctx.isLeaderChosen(leader)) return "chosen";
+    if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs])) return "failed";
+    if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return "changing";
+    // A member that was away may get a snapshot without an operation, and a new term would discard what it has received.
+    if (leader.info.progress.some(({ copy }) => copy !== undefined)) return "changing";
+    const facts = this.#facts.get(led) ?? shardFacts(ctx, shard, shard.confirmed);
+    this.#facts.set(led, facts);
+    if (facts.leader === undefined || isLeaderStalled(facts)) return "changing";
+    const member = facts.voters.find(({ hostId }) => hostId === to);
+    return member === undefined || leaderObstacle(ctx, facts, member, "balance") !== undefined ? "notReady" : undefined;
+  }
 
-/** Like `transferable`, but not for a shard whose leader was chosen recently. */
-export function factsIfLeaderMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
-  return ctx.memory.isCooling(["leaderChosen", shard.shardId]) ? undefined : transferable(ctx, shard);
-}
+  /**
+   * Chooses which leader `from` passes to `to`: the one that evens out its group the most, and of those the one with the
+   * least load.
+   */
+  chooseShard(tally: LeaderTally, from: HostId, to: HostId, accepts: (led: LedShard) => boolean): LedShard | undefined {
+    const shards = tally.routesFrom(from).get(to);
+    let best: { readonly led: LedShard; readonly gain: number; readonly percent: number } | undefined;
+    for (const led of shards ?? []) {
+      const [gain, percent] = [led.group.count(from) - led.group.count(to), this.cpu.percentOf(led)];
+      if (best !== undefined && (gain - best.gain || best.percent - percent) <= 0) continue;
+      if (!this.canTransfer(led, to)) shards?.delete(led);
+      else if (accepts(led)) best = { led, gain, percent };
+    }
+    return best?.led;
+  }
 
-export type Candidate = ShardFacts["voters"][number];
-
-export function candidates({ ctx, counts }: Round, facts: ShardFacts): Candidate[] {
-  const others = facts.voters.filter((m) => m.hostId !== facts.leader?.hostId && counts.has(m.hostId));
-  return others.filter((m) => leaderObstacle(ctx, facts, m, "balance") === undefined);
-}
-
-/** Transfers the leadership, and keeps balancing from moving it again soon. */
-export function give(round: Round, facts: ShardFacts, to: Candidate, why: string): boolean {
-  const isRequested = requestTransfer(round, facts, to, why);
-  if (isRequested) round.ctx.noteLeaderChosen(facts.shard.shardId, to.replicaId);
-  return isRequested;
-}
-
-export function requestTransfer(round: Round, facts: ShardFacts, to: Candidate, why: string): boolean {
-  const { ctx, counts, actions, done } = round;
-  const from = facts.leader?.hostId ?? "";
-  if (!ctx.takeTransfer(from, to.hostId)) return false;
-  const { shard } = facts;
-  const text = `moving the leader to replica ${to.replicaId} on ${to.hostId}: ${why}`;
-  const request = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: "balance" };
-  const action = buildRetriedRequest(request, { kind: "transferLeader", replicaId: to.replicaId });
-  if (action === undefined) return false;
-  actions.push(action);
-  done.add(shard.shardId);
-  counts.set(from, (counts.get(from) ?? 1) - 1);
-  counts.set(to.hostId, (counts.get(to.hostId) ?? 0) + 1);
-  return true;
+  /** Requests a transfer that `canTransfer` has allowed. Returns false if a limit is reached. */
+  transfer(led: LedShard, to: HostId, why: string): boolean {
+    const { ctx } = this;
+    const { shard, leader } = led;
+    const [replicaId = 0] = [...(shard.confirmed?.voters ?? [])].find(([, hostId]) => hostId === to) ?? [];
+    const text = `moving the leader to replica ${replicaId} on ${to}: ${why}`;
+    const request = { ctx, shard, hostId: leader.hostId, replicaId, text, key: "balance" };
+    const isAllowed = ctx.takeTransfer(leader.hostId, to);
+    const action = isAllowed ? buildRetriedRequest(request, { kind: "transferLeader", replicaId }) : undefined;
+    this.isCutShort ||= action === undefined;
+    if (action === undefined) return false;
+    this.actions.push(action);
+    this.transfers.push({ shardId: shard.shardId, hostId: to, replicaId, atMs: ctx.nowMs });
+    for (const counter of [led.group, this.total, this.cpu]) counter.move(led, to);
+    led.isTransferred = true;
+    return true;
+  }
 }

@@ -7,17 +7,16 @@
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { leaderHandicap, leaderObstacle } from "../eligibility.js";
+import { isPreferredLeader, LAST_CHOICE, leaderHandicap, leaderObstacle } from "../eligibility.js";
 import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { TransferPurpose } from "../memory.js";
+import { compareRanks } from "../placement/placement.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
 import { isFaster } from "./slow-hosts.js";
 
-/** More than any number of leaders, so that the number only decides between members with the same handicap. */
-const HANDICAP_WEIGHT = 1e6;
 /** A step waits this many times `retryMs` for a leadership transfer. */
 const TRANSFER_RETRIES = 4;
 
@@ -81,21 +80,20 @@ export function mayAwaitTransfer(ctx: PlanContext, { shard, leader }: ShardFacts
   return !ctx.memory.shard(shard.shardId).hasLasted(purpose, TRANSFER_RETRIES * ctx.view.config.retryMs, epoch);
 }
 
-/** Of the live voters on healthy hosts the one chosen before, otherwise the one whose host leads the fewest shards. */
+/** Of the voters that may lead, the one that was chosen before, and otherwise the best one. */
 function chooseNextLeader(
   ctx: PlanContext,
   facts: ShardFacts,
   fits: (hostId: HostId) => boolean,
 ): MemberFacts | undefined {
-  let best: MemberFacts | undefined;
-  let bestLeaders = 0;
-  for (const m of facts.voters) {
-    if (!fits(m.hostId) || leaderObstacle(ctx, facts, m, "evacuate") !== undefined) continue;
-    if (ctx.memory.member(facts.shard.shardId, m.replicaId).wasRunning("nextLeader")) return m;
-    const leaders = ctx.leaderCount(m.hostId) + HANDICAP_WEIGHT * leaderHandicap(ctx, facts, m, "evacuate");
-    if (best !== undefined && leaders >= bestLeaders) continue;
-    best = m;
-    bestLeaders = leaders;
-  }
-  return best;
+  const { shardId, spec } = facts.shard;
+  const able = facts.voters.filter((m) => fits(m.hostId) && leaderObstacle(ctx, facts, m, "evacuate") === undefined);
+  const rankOf = (m: MemberFacts): number[] => {
+    const handicap = leaderHandicap(ctx, facts, m, "evacuate");
+    // A last choice would refuse the leadership or lose it again, so it cannot fulfil the shard's rule for leaders.
+    const followsRule = isPreferredLeader(ctx, spec, m.hostId) && handicap < LAST_CHOICE;
+    return [Number(!followsRule), handicap, ctx.leaderCount(m.hostId)];
+  };
+  const chosen = able.find((m) => ctx.memory.member(shardId, m.replicaId).wasRunning("nextLeader"));
+  return chosen ?? able.sort((a, b) => compareRanks(rankOf(a), rankOf(b)))[0];
 }

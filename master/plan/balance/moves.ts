@@ -18,22 +18,27 @@ export function inUse(ctx: PlanContext): HostRecord[] {
 }
 
 export interface Moved {
-  /** Hosts that the shard left recently. It does not return to them. */
+  /** The hosts that the shard was moved away from. Balancing does not return it there, so an operator's move lasts. */
   readonly from: ReadonlySet<HostId>;
-  readonly hot: boolean;
+  /** True if the shard's last move is too recent for another one. */
+  readonly isCooling: boolean;
 }
 
-/** Recent moves by shard. Taken from the history of operations, so that a new leader knows them, too. */
-export function movedLately(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
-  const moved = new Map<ShardId, { from: Set<HostId>; hot: boolean }>();
-  for (const operation of ctx.view.db.history) {
+/** Recent moves by shard. Taken from the history of operations, so that a new leading master knows them too. */
+export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
+  const { db, wallClockMs, config } = ctx.view;
+  const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
+  /** A host that was drained or repaired after a move has to be filled again, with whichever shards it can get. */
+  const emptied = new Set<HostId | undefined>();
+  for (const operation of db.history.toReversed()) {
+    const from = targetOf(operation, "remove")?.hostId;
+    if (operation.kind === "replace") emptied.add(from);
     if (operation.kind !== "move") continue;
-    const entry = moved.get(operation.shardId) ?? { from: new Set(), hot: false };
-    const old = targetOf(operation, "remove");
-    if (old !== undefined) entry.from.add(old.hostId);
+    const entry = moved.get(operation.shardId) ?? { from: new Set(), isCooling: false };
+    if (from !== undefined && !emptied.has(from)) entry.from.add(from);
     // Each failure in a row doubles the pause, so that a move that cannot succeed is not copied again and again.
-    const failures = ctx.view.db.shards.get(operation.shardId)?.failure?.count ?? 0;
-    entry.hot ||= ctx.view.wallClockMs - operation.updatedAtMs < ctx.view.config.coolMs * 2 ** failures;
+    const failures = db.shards.get(operation.shardId)?.failure?.count ?? 0;
+    entry.isCooling ||= wallClockMs - operation.updatedAtMs < config.coolMs * 2 ** failures;
     moved.set(operation.shardId, entry);
   }
   return moved;

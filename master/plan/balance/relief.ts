@@ -12,7 +12,7 @@ import type { PlanContext } from "../context.js";
 import { RESOURCES, type Resource } from "../placement/resources.js";
 import type { PlannedAction } from "../types.js";
 import type { ReliefObstacle } from "../waits.js";
-import { factsIfMovable, inUse, type Moved, mayGo, movedLately, startMove } from "./moves.js";
+import { factsIfMovable, inUse, type Moved, mayGo, recentMoves, startMove } from "./moves.js";
 
 /** Only the hosts with the most room are tried. */
 const TARGETS_MAX = 64;
@@ -67,7 +67,7 @@ function* unload(
   const targets = inUse(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
   if (targets.length === 0) return [{ kind: "noPlace" }];
   targets.sort((a, b) => capacity.freeBytes(b.hostId, resource) - capacity.freeBytes(a.hostId, resource) || 0);
-  const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: movedLately(ctx) };
+  const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: recentMoves(ctx) };
   const held = [...ctx.view.reports.shardsOn(from)]
     .map((shardId) => ({
       shardId,
@@ -117,7 +117,7 @@ function moveAway(
   if (shard === undefined) return { obstacle: { kind: "unknownShard" } };
   const by = ctx.heldBack(shard);
   if (by !== undefined) return { obstacle: { kind: "heldBack", by } };
-  if (recent.get(shardId)?.hot === true) return { obstacle: { kind: "movedLately" } };
+  if (recent.get(shardId)?.isCooling === true) return { obstacle: { kind: "movedLately" } };
   const facts = factsIfMovable(ctx, shard);
   const oldMember = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
   if (facts === undefined || oldMember === undefined) return { obstacle: { kind: "notSettled" } };

@@ -83,6 +83,8 @@ export class SystemRun {
   #requests = 0;
   /** Time at which the last request was sent. */
   #sentMs = 0;
+  /** The same without the transfers of leader balancing, which may follow whenever the backoff of a host ends. */
+  #changedMs = 0;
   #lasting: LastingResult | undefined;
 
   constructor(options: SystemOptions) {
@@ -90,7 +92,9 @@ export class SystemRun {
     this.tap = new Tap({
       onRequest: (seen) => {
         this.#requests += 1;
-        if (!this.#leavesSlowHost(seen)) this.#sentMs = this.system.world.nowMs;
+        const { nowMs } = this.system.world;
+        if (!this.#leavesSlowHost(seen)) this.#sentMs = nowMs;
+        if (!this.#leavesSlowHost(seen) && !seen.request.requestId.startsWith("balance.")) this.#changedMs = nowMs;
         for (const each of this.#invariants) each.onRequest?.(seen);
       },
       onDelivered: (host, request) => {
@@ -310,8 +314,8 @@ export class SystemRun {
       return all.some(({ reason, createdAtMs }) => createdAtMs >= startMs && reason.includes("keeps failing"));
     };
     await this.#until(() => {
-      // Without balancing no more requests may be sent.
-      if (balanceMs === 0 && this.#sentMs > startMs && !leavesFailingHost())
+      // Without moves no more requests may be sent, and leader transfers must come to an end.
+      if (balanceMs === 0 && this.#changedMs > startMs && !leavesFailingHost())
         this.fail("V2: requests although nothing is to do");
       const quietMs = world.nowMs - Math.max(startMs, this.#sentMs);
       // The position of a nearly caught-up member may be reported only every 64 reports; a move may wait for that.

@@ -1,0 +1,170 @@
+/**
+ * Moves replicas in a healthy deployment: voters to hosts that fit the placement rules or the spread better, replicas from
+ * hosts with many to hosts with few (even-replicas.ts), and followers of hot shards to less busy hosts.
+ *
+ * A move copies data, so it waits until all hosts have been healthy for `calmMs` and no repair can advance. A shard moves
+ * at most once per `coolMs`.
+ */
+
+import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { compareInTable, type HostRecord, type ShardRecord } from "../../db/index.js";
+import { HOST_STATES } from "../../detect/index.js";
+import type { PlanContext } from "../context.js";
+import { compareRanks, crowdingBetween, placeReplica, spreadCost } from "../placement/placement.js";
+import { chooseNonVoterToPromote } from "../repair/repair.js";
+import { transferWeight } from "../repair/transfer-weight.js";
+import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import type { PlannedAction } from "../types.js";
+import type { BalanceObstacle } from "../waits.js";
+import { extremesOf, replicaCounts } from "./balance-counts.js";
+import { ReplicaRound } from "./even-replicas.js";
+import type { StuckShard } from "./hot-shards.js";
+import { factsIfMovable, inUse, type Moved, mayBalance, recentMoves, startMove } from "./moves.js";
+
+/** Maximum number of shards per round that are checked for better places. */
+const PATROL_MAX = 4_000;
+/** Small shards move within a second or two, so the usual pause between rounds would leave the hosts idle. */
+const SMALL_MOVES_PAUSE_MS = 500;
+
+/**
+ * Leaves the reasons for an imbalance that remains in `ctx.memory.replicaWaits`. `isBusy`: repairs or splits are in
+ * progress, or wait for a limit.
+ */
+export function* balanceReplicas(ctx: PlanContext, isBusy: boolean, stuck?: StuckShard): Sliced<PlannedAction[]> {
+  const { memory, view } = ctx;
+  const hosts = inUse(ctx);
+  if (hosts.length < 2 || !ctx.mayPlan) return [];
+  const obstacle = whyNotCalm(ctx, isBusy);
+  if (obstacle !== undefined) {
+    const { counts, tolerance } = replicaCounts(ctx, hosts);
+    if (extremesOf(counts, tolerance) !== undefined || (view.crowded?.size ?? 0) > 0)
+      memory.replicaWaits = [{ kind: "balancing", obstacle }];
+    return [];
+  }
+  const actions = stuck === undefined ? [] : moveFollowerOfHotShard(ctx, hosts, stuck);
+  // Reports change slowly, and checking all shards in every pass would cost too much.
+  const usualMs = Math.max(1_000, 2 * view.config.timing.reportIntervalMs);
+  const pauseMs = memory.isCooling(["smallMoves"], usualMs) ? SMALL_MOVES_PAUSE_MS : usualMs;
+  if (memory.isCooling(["balanceRound"], pauseMs)) {
+    memory.replicaWaits = view.memory.replicaWaits;
+    return actions;
+  }
+  memory.startCooldown(["balanceRound"]);
+  const recent = recentMoves(ctx);
+  yield* improveSpread(ctx, recent, actions);
+  const round = new ReplicaRound(ctx, hosts, recent);
+  actions.push(...(yield* round.evenOut()));
+  if (actions.some(({ shardId }) => transferWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
+  if (actions.length === 0) memory.replicaWaits = round.explain();
+  return actions;
+}
+
+/**
+ * No replica moves while a host with members is missing, because its return would undo the moves. That ends when the host
+ * is down: its replicas are then replaced, or cannot be.
+ */
+function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefined {
+  if (isBusy) return { kind: "repairs" };
+  if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return { kind: "window" };
+  if (ctx.view.detector.mode !== "normal") return { kind: "hostsMissing" };
+  if (ctx.view.detector.failingAlike !== undefined) return { kind: "hostsFailing" };
+  for (const host of ctx.view.db.hosts.values()) {
+    if (host.removed || (ctx.view.db.placedCounts.get(host.hostId) ?? 0) === 0) continue;
+    const { state = "Unknown", longSilent = false } = ctx.host(host.hostId) ?? {};
+    const isGivenUp = (state === "Down" || longSilent) && !ctx.restraints.some(({ kind }) => kind === "zoneDown");
+    if (!HOST_STATES[state].allowsBalancing && !isGivenUp) return { kind: "hostAway", hostId: host.hostId, state };
+  }
+  const { calmMs } = ctx.view.config;
+  return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
+}
+
+/** Moves voters to hosts that fit the placement rules or the spread better. */
+function* improveSpread(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, actions: PlannedAction[]): Sliced<void> {
+  for (const shardId of yield* patrol(ctx)) {
+    yield;
+    const shard = recent.get(shardId)?.isCooling === true ? undefined : ctx.view.db.shards.get(shardId);
+    if (shard === undefined) continue;
+    const facts = factsIfMovable(ctx, shard);
+    const action = facts === undefined ? undefined : betterPlace(ctx, facts);
+    if (action !== undefined) actions.push(action);
+  }
+}
+
+/** The crowded ones of the shards that this pass checks, in table order. It visits only their ids. */
+function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
+  const { shards, nextShardId } = ctx.view.db;
+  const parts = Math.max(1, Math.ceil(shards.size / PATROL_MAX));
+  function* ids(): Generator<ShardId> {
+    for (let shardId = ctx.seed % parts; shardId < nextShardId; shardId += parts) yield shardId;
+  }
+  const found = yield* filterSliced(ids(), (shardId) => isCrowded(ctx, shards.get(shardId)));
+  return found.sort(compareInTable);
+}
+
+/** A cheap first check: a voter shares a failure domain with another one, or may break a placement rule. */
+function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined): boolean {
+  if (shard?.confirmed === undefined) return false;
+  const { spec, confirmed } = shard;
+  const hostIds = [...confirmed.voters.values(), ...confirmed.witnesses.values()];
+  // Most shards have no rules, and this is most of an idle master's work. So each host is looked up only once.
+  if (spec.placement.length === 0) {
+    const hosts = hostIds.map((hostId) => ctx.view.db.hosts.get(hostId));
+    return hosts.some((host, at) => !host || hosts.some((other, i) => i > at && crowdingBetween(host, other) > 0));
+  }
+  return hostIds.some((hostId) => {
+    const staying = hostIds.filter((other) => other !== hostId);
+    return spreadCost(ctx, { spec, role: "voter", staying }, hostId).some((cost) => cost > 0);
+  });
+}
+
+function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undefined {
+  const { spec, shardId } = facts.shard;
+  const taken = hostsHolding(ctx, facts);
+  for (const oldMember of facts.voters) {
+    const about = { spec, role: "voter" as const, staying: stayingHosts(facts, oldMember) };
+    const cost = spreadCost(ctx, about, oldMember.hostId);
+    if (cost.every((c) => c === 0)) continue;
+    const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
+    // The only better host may have a non-voting member. It becomes the voter, and a repair adds another one.
+    for (const place of [
+      "place" in placement ? placement.place : undefined,
+      chooseNonVoterToPromote(ctx, facts, oldMember),
+    ]) {
+      const host = place && ctx.view.db.hosts.get(place.hostId);
+      if (host === undefined) continue;
+      const to = host.hostId;
+      if (
+        ctx.isAvoided(to) ||
+        compareRanks(spreadCost(ctx, about, to), cost) >= 0 ||
+        !ctx.mayMove(oldMember.hostId, to)
+      )
+        continue;
+      return startMove(ctx, facts, { oldMember, host, why: `better spread or fit with the placement rules on ${to}` });
+    }
+  }
+  return undefined;
+}
+
+/** The new host can lead the shard afterwards. The numbers of replicas stay even. */
+function moveFollowerOfHotShard(ctx: PlanContext, hosts: readonly HostRecord[], stuck: StuckShard): PlannedAction[] {
+  const moved = recentMoves(ctx).get(stuck.shard.shardId);
+  // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
+  if (moved?.isCooling === true || ctx.memory.isCooling(["hotFollowerMoved"])) return [];
+  const facts = factsIfMovable(ctx, stuck.shard);
+  if (facts === undefined) return [];
+  const { tolerance } = replicaCounts(ctx, hosts);
+  const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
+  followers.sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId));
+  for (const hostId of stuck.coolerHosts) {
+    const to = ctx.view.db.hosts.get(hostId);
+    if (to === undefined || moved?.from.has(hostId) === true) continue;
+    for (const oldMember of followers) {
+      const gap = ctx.weightOf(hostId) + 1 - (ctx.weightOf(oldMember.hostId) - 1);
+      if (gap > tolerance || !ctx.mayMove(oldMember.hostId, hostId) || !mayBalance(ctx, facts, oldMember, to)) continue;
+      ctx.memory.startCooldown(["hotFollowerMoved"]);
+      return [startMove(ctx, facts, { oldMember, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
+    }
+  }
+  return [];
+}

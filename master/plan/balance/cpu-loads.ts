@@ -1,0 +1,84 @@
+/** Estimates the CPU use of each shard, and of each host after the transfers of a round. Percentages are of one core. */
+import type { HostId } from "../../../shared/types/ids.js";
+import type { PlanContext } from "../context.js";
+import type { LedShard } from "./leader-tally.js";
+
+/** Two hosts are uneven from this difference in CPU use on. */
+const CPU_GAP_PERCENT = 30;
+/** A shard is hot from the first load on, and idle below the second. */
+export const HOT_PERCENT = 5;
+const IDLE_PERCENT = 0.5;
+/** A shard moves only if it causes at most this part of the difference between the hosts. */
+const GAP_SHARE_MAX = 0.75;
+
+/** A host that reports no CPU use is left out. */
+export function isCpuUneven({ view }: PlanContext, hostIds: readonly HostId[]): boolean {
+  const known = hostIds.flatMap((hostId) => view.reports.of(hostId)?.load.cpuPercent || []);
+  return Math.max(...known) - Math.min(...known) >= CPU_GAP_PERCENT;
+}
+
+export class CpuLoads {
+  readonly #ctx: PlanContext;
+  readonly #receivers: ReadonlySet<HostId>;
+  readonly #added = new Map<HostId, number>();
+  readonly #requests = new Map<HostId, number>();
+
+  constructor(ctx: PlanContext, receivers: ReadonlySet<HostId>) {
+    this.#ctx = ctx;
+    this.#receivers = receivers;
+  }
+
+  add(led: LedShard): void {
+    this.#requests.set(led.leader.hostId, (this.#requests.get(led.leader.hostId) ?? 0) + requestsOf(led));
+  }
+
+  move(led: LedShard, to: HostId): void {
+    this.#added.set(led.leader.hostId, (this.#added.get(led.leader.hostId) ?? 0) - this.percentOf(led));
+    this.#added.set(to, (this.#added.get(to) ?? 0) + this.percentOf(led));
+  }
+
+  /** The CPU use of the leader's host is divided among its shards by their request rates. */
+  percentOf(led: LedShard): number {
+    const [{ hostId }, requests] = [led.leader, requestsOf(led)];
+    return requests === 0 ? 0 : (this.#reported(hostId) * requests) / (this.#requests.get(hostId) ?? requests);
+  }
+
+  /** The hosts that should lead this shard instead, the least busy first. */
+  coolerHosts(led: LedShard): HostId[] {
+    const limit = this.#expected(led.leader.hostId) - Math.max(CPU_GAP_PERCENT, this.percentOf(led) / GAP_SHARE_MAX);
+    const cooler = [...this.#receivers].filter(
+      (hostId) => this.#reported(hostId) > 0 && this.#expected(hostId) <= limit,
+    );
+    return cooler.sort((a, b) => this.#expected(a) - this.#expected(b));
+  }
+
+  /** True if a transfer that only evens out numbers of leaders would bring load back to a busy host. */
+  wouldUndoRelief(led: LedShard, to: HostId): boolean {
+    const { memory } = this.#ctx;
+    const { hostId, info } = led.leader;
+    // A new leader takes some seconds to measure its load, and looks idle until then.
+    if (memory.isCooling(["hotShardMoved", info.shardId, info.replicaId])) return true;
+    const percent = this.percentOf(led);
+    const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];
+    if (percent < IDLE_PERCENT || there <= here) return false;
+    if (percent >= HOT_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
+    // On a slower machine the shard would cost more than estimated. So a host that needed relief takes no load from a less
+    // busy host, for as long as the numbers of leaders would give it some.
+    const relieved = ["hostRelieved", to, this.#ctx.host(to)?.returnedMs] as const;
+    if (memory.isCooling(relieved)) memory.startCooldown(relieved);
+    return memory.isCooling(relieved);
+  }
+
+  #reported(hostId: HostId): number {
+    return this.#ctx.view.reports.of(hostId)?.load.cpuPercent ?? 0;
+  }
+
+  #expected(hostId: HostId): number {
+    return this.#reported(hostId) + (this.#added.get(hostId) ?? 0);
+  }
+}
+
+/** If a host measures no loads, all its shards count the same. */
+export function requestsOf({ leader: { info } }: LedShard): number {
+  return info.load === undefined ? 1 : info.load.writesPerSecond + info.load.readsPerSecond;
+}

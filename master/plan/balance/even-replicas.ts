@@ -1,0 +1,226 @@
+/**
+ * Moves replicas from hosts with many to hosts with few, until no two hosts that can exchange a replica differ by more
+ * than the tolerance. Open moves count as done.
+ *
+ * The emptiest hosts are often no targets for the fullest ones, because a shard must stay spread over its zones and
+ * machines. Trying all pairs would be too slow for hundreds of hosts. So each host is compared with the emptiest hosts of
+ * three classes: those with the same labels, the others of its zone, and the rest.
+ */
+import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { type HostRecord, retirementOf, type ShardRecord, targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import type { MemberFacts } from "../member-facts.js";
+import { compareRanks, spreadCost } from "../placement/placement.js";
+import { DISK } from "../placement/resources.js";
+import type { ShardFacts } from "../shard-facts.js";
+import type { PlannedAction } from "../types.js";
+import type { ReplicaBalanceObstacle, Wait } from "../waits.js";
+import { extremesOf, groupNamer, replicaCounts } from "./balance-counts.js";
+import { factsIfMovable, type Moved, mayBalance, startMove } from "./moves.js";
+
+/** Limits of the search for one move: targets in each class, and shards for each target. */
+const TARGETS_MAX = 8;
+const SHARDS_TRIED_MAX = 64;
+/** When a move is possible, this many shards of as many groups are tried for one that spreads its group. */
+const GROUP_TRIES = 8;
+/** A pair of hosts without a possible move is skipped for this long for each host, because larger clusters have more pairs. */
+const SKIP_MS_PER_HOST = 1_000;
+const EXPLAINED_MAX = 4;
+
+interface Candidate {
+  readonly facts: ShardFacts;
+  readonly oldMember: MemberFacts;
+}
+
+export class ReplicaRound {
+  readonly #ctx: PlanContext;
+  readonly #hosts: readonly HostRecord[];
+  readonly #recent: ReadonlyMap<ShardId, Moved>;
+  readonly #counts: Map<HostId, number>;
+  readonly #tolerance: number;
+  /** The shards that each host will have after the open moves, by group. Listed when first needed. */
+  readonly #groups = new Map<HostId, Map<string, ShardId[]>>();
+  #groupOf: ((shard: ShardRecord) => string) | undefined;
+
+  constructor(ctx: PlanContext, hosts: readonly HostRecord[], recent: ReadonlyMap<ShardId, Moved>) {
+    this.#ctx = ctx;
+    this.#hosts = hosts;
+    this.#recent = recent;
+    ({ counts: this.#counts, tolerance: this.#tolerance } = replicaCounts(ctx, hosts));
+  }
+
+  *evenOut(): Sliced<PlannedAction[]> {
+    const actions: PlannedAction[] = [];
+    if (extremesOf(this.#counts, this.#tolerance) === undefined) return actions;
+    const labelsOf = sharedLabels(this.#hosts);
+    const byCount = (a: HostRecord, b: HostRecord): number => this.#count(a) - this.#count(b);
+    const sources = [...this.#hosts].sort(byCount);
+    // A replica that left a full disk must not return because the host has few replicas now.
+    const targets = sources.filter(({ hostId }) => !this.#ctx.capacity.isAbove(hostId, DISK, "balance"));
+    for (let from = sources.at(-1); from !== undefined; from = sources.at(-1)) {
+      const action = yield* this.#moveFrom(from, this.#chooseTargets(from, targets, labelsOf));
+      if (action === undefined) sources.pop();
+      else actions.push(action);
+      if (action !== undefined) for (const hosts of [sources, targets]) hosts.sort(byCount);
+    }
+    return actions;
+  }
+
+  /** Explains the largest difference within each zone or, if the zones are even, the largest of all. */
+  explain(): Wait[] {
+    const zones = [...new Set(this.#hosts.map(zoneOf))].map((zone) =>
+      this.#hosts.filter((host) => zoneOf(host) === zone),
+    );
+    const inZones = zones.flatMap((hosts) => this.#explainAmong(hosts));
+    return inZones.length > 0 ? inZones.slice(0, EXPLAINED_MAX) : this.#explainAmong(this.#hosts);
+  }
+
+  #explainAmong(hosts: readonly HostRecord[]): Wait[] {
+    const uneven = extremesOf(new Map(hosts.map((host) => [host.hostId, this.#count(host)])), this.#tolerance);
+    const [from, to] = [uneven?.most, uneven?.fewest].map((end) => hosts.find(({ hostId }) => hostId === end?.hostId));
+    if (uneven === undefined || from === undefined || to === undefined) return [];
+    const outcomes = this.#sampleOf(from).map((shardId) => this.#check(shardId, from, to));
+    const obstacles = new Set(outcomes.map((outcome) => (typeof outcome === "string" ? outcome : "moveLimit")));
+    return [{ kind: "unevenReplicas", ...uneven, obstacles: [...obstacles].sort() }];
+  }
+
+  #count({ hostId }: HostRecord): number {
+    return this.#counts.get(hostId) ?? 0;
+  }
+
+  /** `targets` and the result are sorted by their numbers of replicas. */
+  #chooseTargets(from: HostRecord, targets: readonly HostRecord[], labelsOf: Map<HostRecord, string>): HostRecord[] {
+    const left = { sameLabels: TARGETS_MAX, sameZone: TARGETS_MAX, other: TARGETS_MAX };
+    const limit = this.#count(from) - this.#tolerance;
+    const end = targets.findIndex((to) => this.#count(to) >= limit);
+    return targets.slice(0, end < 0 ? undefined : end).filter((to) => {
+      if (labelsOf.get(to) === labelsOf.get(from)) return left.sameLabels-- > 0;
+      return zoneOf(to) === zoneOf(from) ? left.sameZone-- > 0 : left.other-- > 0;
+    });
+  }
+
+  *#moveFrom(from: HostRecord, targets: readonly HostRecord[]): Sliced<PlannedAction | undefined> {
+    const ctx = this.#ctx;
+    let sample: readonly ShardId[] | undefined;
+    yield;
+    for (const to of targets) {
+      const fruitless = ["noMoveBetween", from.hostId, to.hostId] as const;
+      if (!ctx.mayMove(from.hostId, to.hostId) || ctx.memory.isCooling(fruitless)) continue;
+      yield;
+      sample ??= this.#sampleOf(from);
+      const any = this.#findCandidate(sample, from, to);
+      if (any !== undefined) return this.#start(this.#findSpreadingCandidate(from, to) ?? any, to);
+      ctx.memory.startCooldown(fruitless, SKIP_MS_PER_HOST * this.#hosts.length);
+    }
+    return undefined;
+  }
+
+  #sampleOf({ hostId }: HostRecord): ShardId[] {
+    const ctx = this.#ctx;
+    const shardIds = [...ctx.view.reports.replicasOn(hostId)].map(({ shardId }) => shardId);
+    return this.#takeSome(
+      shardIds.filter((shardId) => !ctx.isChanging(shardId)),
+      SHARDS_TRIED_MAX,
+    );
+  }
+
+  /** Begins elsewhere each time, or the shards that cannot move would use up the tries of every search. */
+  #takeSome(shardIds: readonly ShardId[], count: number): ShardId[] {
+    const start = this.#ctx.pick(shardIds.length, Math.max(1, shardIds.length), Math.floor(this.#ctx.nowMs));
+    return [...shardIds.slice(start, start + count), ...shardIds.slice(0, Math.min(start, count))].slice(0, count);
+  }
+
+  /** Prefers a follower, because a leader would have to transfer its leadership first. */
+  #findCandidate(shardIds: readonly ShardId[], from: HostRecord, to: HostRecord): Candidate | undefined {
+    let leader: Candidate | undefined;
+    for (const shardId of shardIds) {
+      const outcome = this.#check(shardId, from, to);
+      if (typeof outcome === "string") continue;
+      if (outcome.facts.leader?.hostId !== from.hostId) return outcome;
+      leader ??= outcome;
+    }
+    return leader;
+  }
+
+  /** Begins with the group that is least even between the two hosts, relative to its size. */
+  #findSpreadingCandidate(from: HostRecord, to: HostRecord): Candidate | undefined {
+    const groups = [...this.#groupsOn(from.hostId)].map(([group, shardIds]) => {
+      const there = this.#groupsOn(to.hostId).get(group)?.length ?? 0;
+      return { shardIds, gain: (shardIds.length - there - 1) / (shardIds.length + there + 1) };
+    });
+    for (const { shardIds } of groups.sort((a, b) => b.gain - a.gain).slice(0, GROUP_TRIES)) {
+      const absent = shardIds.filter((shardId) => this.#ctx.view.reports.dataOn(to.hostId, shardId)?.[0] === undefined);
+      const candidate = this.#findCandidate(this.#takeSome(absent, GROUP_TRIES), from, to);
+      if (candidate !== undefined) return candidate;
+    }
+    return undefined;
+  }
+
+  #check(shardId: ShardId, from: HostRecord, to: HostRecord): Candidate | ReplicaBalanceObstacle {
+    const ctx = this.#ctx;
+    const shard = ctx.view.db.shards.get(shardId);
+    if (shard === undefined || retirementOf(ctx.view.db, shardId) !== undefined) return "placement";
+    if (!keepsSpread(ctx, shard, from.hostId, to.hostId)) return "placement";
+    if (ctx.heldBack(shard) !== undefined) return "heldBack";
+    const moved = this.#recent.get(shardId);
+    if (moved?.isCooling === true || moved?.from.has(to.hostId) === true) return "movedRecently";
+    const facts = factsIfMovable(ctx, shard);
+    if (facts === undefined) return "changing";
+    const oldMember = facts.members.find(({ hostId, role }) => hostId === from.hostId && role !== "witness");
+    if (oldMember !== undefined && mayBalance(ctx, facts, oldMember, to)) return { facts, oldMember };
+    return ctx.capacity.lackOf(to.hostId, shardId, "balance") === undefined ? "placement" : "capacity";
+  }
+
+  #start({ facts, oldMember }: Candidate, to: HostRecord): PlannedAction {
+    const { shardId } = facts.shard;
+    const [from, group] = [oldMember.hostId, this.#groupOf?.(facts.shard) ?? ""];
+    const [here, there] = [this.#groupsOn(from), this.#groupsOn(to.hostId)];
+    here.set(group, here.get(group)?.filter((other) => other !== shardId) ?? []);
+    there.set(group, [...(there.get(group) ?? []), shardId]);
+    this.#counts.set(from, (this.#counts.get(from) ?? 0) - 1).set(to.hostId, this.#count(to) + 1);
+    return startMove(this.#ctx, facts, { oldMember, host: to, why: "fewer replicas there" });
+  }
+
+  #groupsOn(hostId: HostId): Map<string, ShardId[]> {
+    const known = this.#groups.get(hostId);
+    if (known !== undefined) return known;
+    const { db, reports } = this.#ctx.view;
+    this.#groupOf ??= groupNamer(db);
+    const shardIds = new Set([...reports.replicasOn(hostId)].map(({ shardId }) => shardId));
+    for (const operation of db.operations.values()) {
+      if (targetOf(operation, "join")?.hostId === hostId) shardIds.add(operation.shardId);
+      if (targetOf(operation, "remove")?.hostId === hostId) shardIds.delete(operation.shardId);
+    }
+    const groups = new Map<string, ShardId[]>();
+    for (const shard of [...shardIds].flatMap((shardId) => db.shards.get(shardId) ?? [])) {
+      const members = groups.get(this.#groupOf(shard)) ?? [];
+      members.push(shard.shardId);
+      groups.set(this.#groupOf(shard), members);
+    }
+    this.#groups.set(hostId, groups);
+    return groups;
+  }
+}
+
+/** A cheap first check, which rules out most moves between zones without deriving the facts of the shard. */
+function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: HostId, to: HostId): boolean {
+  const voters = [...(confirmed?.voters.values() ?? [])];
+  if (voters.includes(to)) return false;
+  const staying = [...voters.filter((hostId) => hostId !== from), ...(confirmed?.witnesses.values() ?? [])];
+  const member = { spec, role: voters.includes(from) ? "voter" : "nonVoting", staying } as const;
+  return compareRanks(spreadCost(ctx, member, to), spreadCost(ctx, member, from)) <= 0;
+}
+
+function zoneOf({ labels }: HostRecord): string | undefined {
+  return labels["zone"];
+}
+
+/** Describes each host by its region, apps and labels. A label that no other host has, such as its name, is left out. */
+function sharedLabels(hosts: readonly HostRecord[]): Map<HostRecord, string> {
+  const labelsOf = ({ labels }: HostRecord): string[] => Object.entries(labels).map((label) => label.join("="));
+  const uses = new Map<string, number>();
+  for (const label of hosts.flatMap(labelsOf)) uses.set(label, (uses.get(label) ?? 0) + 1);
+  const shared = (host: HostRecord): string[] => labelsOf(host).filter((label) => uses.get(label) !== 1);
+  return new Map(hosts.map((host) => [host, [host.region, ...host.apps, ...shared(host).sort()].join()]));
+}

@@ -1,0 +1,60 @@
+/**
+ * Watches what becomes of the transfers of leader balancing. A transfer has failed if its target does not lead after
+ * `retryMs`, or stops leading within `coolMs` although the masters did not ask for that. The host then gets no leaders for
+ * a time that grows with each failure. Otherwise a host that refuses or returns its leaders would interrupt shards for ever.
+ *
+ * A restart of the host, or the end of a maintenance, clears its record.
+ */
+import type { HostId } from "../../../shared/types/ids.js";
+import type { PlanContext } from "../context.js";
+import type { LeaderBackoff, LeaderBalanceMemory, LeaderTransfer } from "../memory.js";
+
+const BACKOFF_FACTOR = 4;
+
+export function isInFlight(ctx: PlanContext, { shardId, replicaId, atMs }: LeaderTransfer): boolean {
+  return ctx.nowMs - atMs < ctx.view.config.retryMs && ctx.current.leaderOf(shardId)?.info.replicaId !== replicaId;
+}
+
+/** Returns the backoffs that are still remembered. A host that has failed again within `coolMs` of its last one waits longer. */
+function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderBackoff> {
+  const isRemembered = ([hostId, { sinceMs, untilMs }]: readonly [HostId, LeaderBackoff]): boolean =>
+    ctx.nowMs < untilMs + ctx.view.config.coolMs && !hasReturnedSince(ctx, hostId, sinceMs);
+  return new Map([...ctx.memory.leaderBalance.backoffs].filter(isRemembered));
+}
+
+/** Starts a backoff for each host of `eligible` to which a transfer has failed. No transfer may be in flight. */
+export function reviewTransfers(
+  ctx: PlanContext,
+  eligible: ReadonlySet<HostId>,
+): Pick<LeaderBalanceMemory, "watched" | "backoffs"> {
+  const { db, config } = ctx.view;
+  const backoffs = currentBackoffs(ctx);
+  const watched: LeaderTransfer[] = [];
+  for (const transfer of ctx.memory.leaderBalance.watched) {
+    const { shardId, hostId, replicaId, atMs } = transfer;
+    const [shard, leader] = [db.shards.get(shardId), ctx.current.leaderOf(shardId)];
+    if (ctx.nowMs - atMs >= config.coolMs || !eligible.has(hostId) || hasReturnedSince(ctx, hostId, atMs)) continue;
+    // Operations and operators move leaders for reasons of their own.
+    if (shard?.confirmed?.voters.has(replicaId) !== true || shard.tombstone || ctx.isChanging(shardId)) continue;
+    if (leader === undefined || leader.info.replicaId === replicaId) watched.push(transfer);
+    else if (!ctx.isLeaderChosen(leader)) recordFailure(ctx, backoffs, transfer);
+  }
+  return { watched, backoffs };
+}
+
+function recordFailure(ctx: PlanContext, backoffs: Map<HostId, LeaderBackoff>, transfer: LeaderTransfer): void {
+  const { retryMs, timing } = ctx.view.config;
+  const { shardId, hostId, atMs } = transfer;
+  const last = backoffs.get(hostId);
+  const lastMs = last === undefined ? 0 : last.untilMs - last.sinceMs;
+  // All transfers that were requested before the last backoff began count as one failure.
+  const isNew = last === undefined || atMs > last.sinceMs;
+  const forMs = isNew ? Math.min(Math.max(retryMs, BACKOFF_FACTOR * lastMs), timing.failCoolMaxMs) : lastMs;
+  if (isNew) backoffs.set(hostId, { sinceMs: ctx.nowMs, untilMs: ctx.nowMs + forMs });
+  // The fault may lie with the shard, so the next attempt uses another one if it can.
+  ctx.memory.startCooldown(["transferFailed", shardId, hostId, ctx.host(hostId)?.returnedMs], 1.5 * forMs);
+}
+
+function hasReturnedSince(ctx: PlanContext, hostId: HostId, sinceMs: number): boolean {
+  return (ctx.host(hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY) > sinceMs;
+}

@@ -1,0 +1,84 @@
+/** Counts the leaders of a set of shards by host: of all shards, or of one group (see `groupNamer`). */
+import type { HostId } from "../../../shared/types/ids.js";
+import type { ShardRecord } from "../../db/index.js";
+import type { LeaderClaim } from "../../detect/index.js";
+import type { LeaderBalanceObstacle } from "../waits.js";
+import { TOLERATED_SHARE } from "./balance-counts.js";
+
+export interface LedShard {
+  readonly shard: ShardRecord;
+  /** The leader at the beginning of the round. */
+  readonly leader: LeaderClaim;
+  readonly group: LeaderTally;
+  /** The hosts of the other voters that may get leaders, without those that would break the shard's rule. */
+  readonly targets: readonly HostId[];
+  isTransferred: boolean;
+}
+
+export class LeaderTally {
+  readonly name: string;
+  /** Has every host that leads one of the shards, or could lead one. */
+  readonly counts = new Map<HostId, number>();
+  /** Why transfers of these shards had to be skipped. */
+  readonly obstacles = new Set<LeaderBalanceObstacle>();
+  readonly #shardsByHost = new Map<HostId, LedShard[]>();
+  readonly #routes = new Map<HostId, Map<HostId, Set<LedShard>>>();
+  #size = 0;
+
+  constructor(name: string) {
+    this.name = name;
+  }
+
+  add(led: LedShard): void {
+    const { hostId } = led.leader;
+    const shards = this.#shardsByHost.get(hostId) ?? [];
+    this.#shardsByHost.set(hostId, shards);
+    this.counts.set(hostId, shards.push(led));
+    for (const target of led.targets) if (!this.counts.has(target)) this.counts.set(target, 0);
+    this.#size += 1;
+  }
+
+  move({ leader }: LedShard, to: HostId): void {
+    this.counts.set(leader.hostId, this.count(leader.hostId) - 1).set(to, this.count(to) + 1);
+  }
+
+  count(hostId: HostId): number {
+    return this.counts.get(hostId) ?? 0;
+  }
+
+  /** The shards that the host led at the beginning of the round. */
+  shardsOf(hostId: HostId): readonly LedShard[] {
+    return this.#shardsByHost.get(hostId) ?? [];
+  }
+
+  /** The same shards, by the hosts to which they could go. */
+  routesFrom(hostId: HostId): ReadonlyMap<HostId, Set<LedShard>> {
+    const known = this.#routes.get(hostId);
+    if (known !== undefined) return known;
+    const routes = new Map<HostId, Set<LedShard>>();
+    for (const led of this.shardsOf(hostId)) {
+      for (const to of led.targets) routes.set(to, (routes.get(to) ?? new Set<LedShard>()).add(led));
+    }
+    this.#routes.set(hostId, routes);
+    return routes;
+  }
+
+  get mean(): number {
+    return this.#size / this.counts.size;
+  }
+
+  /** Two hosts are uneven if their counts differ by more than this. */
+  get tolerance(): number {
+    return Math.max(1, Math.floor(TOLERATED_SHARE * this.mean));
+  }
+
+  /**
+   * A leader of `from` can go to any host with a count below the result, without making the tally less even. That is so if
+   * the receiver has fewer than `from`, or if both stay within a fixed band around the mean that is as wide as the tolerance.
+   */
+  harmlessBelow(from: HostId): number {
+    const bandStart = Math.round(this.mean - this.tolerance / 2);
+    const count = this.count(from);
+    return count > bandStart ? Math.max(count, bandStart + this.tolerance) : count;
+  }
+}
