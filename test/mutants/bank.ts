@@ -1,4 +1,5 @@
 /** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.integration.test.ts). */
+import { BALANCE } from "./bank-balance.js";
 import { CLIENT } from "./bank-client.js";
 import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { FEED } from "./bank-feed.js";
@@ -17,6 +18,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RAFT,
   ...LOG,
   ...MASTERS,
+  ...BALANCE,
   ...EXACTLY_ONCE,
   ...LEADER_WORK,
   ...OUTSIDE_WORLD,

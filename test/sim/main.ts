@@ -9,6 +9,7 @@ const SIMULATORS = {
   "system-splits": "./system/splits-main.js",
   "system-lasting": "./system/lasting-main.js",
   "system-load": "./system/load-main.js",
+  balance: "./planner/balance-main.js",
   golden: "./golden/main.js",
   worlds: "./exhaustive/main.js",
   soak: "./soak/main.js",

@@ -61,6 +61,9 @@ export class World extends WorldModel {
   /** Return true to drop a request or a commit. */
   lose: (what: "request" | "commit") => boolean = () => false;
   lastPlan: Plan | undefined;
+  protected stepMs = STEP_MS;
+  /** Makes each plan a second time, for all shards, and compares the two. */
+  protected comparesPlans = true;
 
   constructor(
     hostCount: number,
@@ -177,12 +180,12 @@ export class World extends WorldModel {
   }
 
   run(forMs: number): void {
-    for (let passed = 0; passed < forMs; passed += STEP_MS) this.step();
+    for (let passed = 0; passed < forMs; passed += this.stepMs) this.step();
   }
 
   /** Runs until `when` holds. Returns false if that takes longer than `forMs`. */
   runUntil(when: () => boolean, forMs: number): boolean {
-    for (let passed = 0; passed < forMs; passed += STEP_MS) {
+    for (let passed = 0; passed < forMs; passed += this.stepMs) {
       if (when()) return true;
       this.step();
     }
@@ -190,7 +193,7 @@ export class World extends WorldModel {
   }
 
   step(): Plan {
-    this.nowMs += STEP_MS;
+    this.nowMs += this.stepMs;
     for (const [shardId, shard] of this.shards) this.raft(shardId, shard);
     this.#report();
     for (const master of this.masters) {
@@ -210,7 +213,7 @@ export class World extends WorldModel {
     master.dirtyShards.settle(decided);
     // The live loop checks only changed shards, and must reach the same plan as a check of all. Only in a long backlog
     // may it notice a timeout a few passes later.
-    if (!waiting?.size) {
+    if (this.comparesPlans && !waiting?.size) {
       const full = plan(view, view.detector.effectiveMs, 7);
       assert(textOf(decided) === textOf(full), "a plan for some shards differs from one for all");
     }
@@ -234,9 +237,13 @@ export class World extends WorldModel {
     if (!result.ok) master.refusals.set(request.requestId, result);
   }
 
+  protected isReportDue(_host: WorldHost): boolean {
+    return true;
+  }
+
   #report(): void {
     for (const host of this.hosts.values()) {
-      if (!host.up || !host.linked) continue;
+      if (!host.up || !host.linked || !this.isReportDue(host)) continue;
       const info = this.reportOf(host);
       for (const master of this.masters) {
         if (!master.linked) continue;
