@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
+import { requestLeader } from "./admin/leader-move.js";
 import { PlanContext } from "./context.js";
 import { hostObstacle, LEADER_ELIGIBILITY, leaderHandicap, leaderObstacle } from "./eligibility.js";
+import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
 import { shardFacts } from "./shard-facts.js";
 
 test("the eligibility table equals the documented one, row by row", () => {
@@ -40,4 +42,38 @@ test("the first concern that forbids a transfer is reported, and lesser concerns
 
   assert.equal(hostObstacle(ctx, healthy.hostId, "admin"), undefined);
   assert.equal(hostObstacle(ctx, "unknown host", "admin"), "hostNotUp");
+});
+
+test("an operator may choose an unchecked replica as the leader, and is warned", () => {
+  const world = World.ready(3, [{}]);
+  const { membership, leader } = world.shards.get(1) ?? assert.fail();
+  const [replicaId, hostId] = [...membership.voters].find(([id]) => id !== leader) ?? assert.fail();
+  assert.doesNotMatch(requestLeader(world.view(), 1, hostId).lines.join(), /warning/);
+  Object.assign(world.hosts.get(hostId)?.replica(1, replicaId) ?? assert.fail(), { unchecked: true });
+  world.step();
+  assert.match(requestLeader(world.view(), 1, hostId).lines.join(), /warning: replica \d+ is not checked yet/);
+});
+
+test("a leader without NATS never hands over to a full disk, and rarely to an unchecked replica", () => {
+  const world = World.ready(4, [{}]);
+  const { membership, leader } = world.shards.get(1) ?? assert.fail();
+  const [replicaId, hostId] = [...membership.voters].find(([id]) => id !== leader) ?? assert.fail();
+  const host = world.hosts.get(hostId) ?? assert.fail();
+  const timesChosen = (): number => {
+    world.step();
+    const view = world.view();
+    const shard = view.db.shards.get(1) ?? assert.fail();
+    const steps = [{ kind: "addNonVoting", targets: [], expectedLineage: 0, expectedCci: 0 }] as const;
+    const unanswered = { ...(view.db.history[0] ?? assert.fail()), steps, step: 0, attempt: 3 };
+    return Array.from({ length: 200 }, (_, seed) => {
+      const ctx = new PlanContext(view, view.detector.effectiveMs, seed);
+      return transferFromCutOffLeader(ctx, { ...shardFacts(ctx, shard, membership), operation: unanswered });
+    }).filter((transfer) => transfer?.replicaId === replicaId).length;
+  };
+  assert.ok(timesChosen() > 70);
+  Object.assign(host.replica(1, replicaId) ?? assert.fail(), { unchecked: true });
+  const rarely = timesChosen();
+  assert.ok(rarely > 0 && rarely < 50, `${rarely}`);
+  host.disk = { ...host.disk, diskFull: true };
+  assert.equal(timesChosen(), 0);
 });

@@ -50,7 +50,9 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
       `replica ${replicaId} on ${hostId} cannot become the leader: ${leadObstacleText(why)}`,
     );
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
-  return { replicaId, leads: false, lines: [line] };
+  // The check may end at any moment, so this is no reason to reject the request.
+  const warning = `warning: replica ${replicaId} is not checked yet after a crash, and gives the leadership away until it is`;
+  return { replicaId, leads: false, lines: target.unchecked === true ? [line, warning] : [line] };
 }
 
 /** The reason why the member may not lead; undefined if it may. */

@@ -5,7 +5,7 @@
  * nothing.
  */
 import type { PlanContext } from "../context.js";
-import { leaderObstacle } from "../eligibility.js";
+import { leaderHandicap, leaderObstacle } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { ApiTransfer } from "../types.js";
@@ -15,6 +15,8 @@ import { stepRequestId } from "./host-requests.js";
  * If a step reaches this attempt without even a refusal, its leader still reports but evidently receives no requests.
  */
 const UNANSWERED_ATTEMPT = 3;
+/** One attempt in this many also considers the last choices, in case the better voters cannot take over. */
+const LAST_CHOICE_EVERY = 4;
 
 export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiTransfer | undefined {
   const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
@@ -22,7 +24,10 @@ export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): A
   const able = facts.voters.filter((m) => m.hostId !== hostId && leaderObstacle(ctx, facts, m, "cutOff") === undefined);
   // The choice is random, because a voter may be lagging without the masters knowing it while its leader does not
   // report.
-  const next = able[ctx.pick(facts.shard.shardId, Math.max(1, able.length))];
+  const { shardId } = facts.shard;
+  const best = able.filter((m) => leaderHandicap(ctx, facts, m, "cutOff") === 0);
+  const choices = best.length === 0 || ctx.pick(shardId, LAST_CHOICE_EVERY, 1) === 0 ? able : best;
+  const next = choices[ctx.pick(shardId, Math.max(1, choices.length))];
   return next && { hostId, replicaId: next.replicaId };
 }
 
