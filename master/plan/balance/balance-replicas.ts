@@ -7,7 +7,7 @@
  */
 
 import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js";
-import type { ShardId } from "../../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { compareInTable, type HostRecord, type ShardRecord } from "../../db/index.js";
 import { HOST_STATES } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
@@ -98,18 +98,20 @@ function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
   function* ids(): Generator<ShardId> {
     for (let shardId = ctx.seed % parts; shardId < nextShardId; shardId += parts) yield shardId;
   }
-  const found = yield* filterSliced(ids(), (shardId) => isCrowded(ctx, shards.get(shardId)));
+  // This is most of an idle master's work, and a lookup in a plain map is faster than one in the table.
+  const hosts = new Map(ctx.hosts.map((host) => [host.hostId, host]));
+  const found = yield* filterSliced(ids(), (shardId) => isCrowded(ctx, shards.get(shardId), hosts));
   return found.sort(compareInTable);
 }
 
 /** A cheap first check: a voter shares a failure domain with another one, or may break a placement rule. */
-function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined): boolean {
+function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: ReadonlyMap<HostId, HostRecord>): boolean {
   if (shard?.confirmed === undefined) return false;
   const { spec, confirmed } = shard;
   const hostIds = [...confirmed.voters.values(), ...confirmed.witnesses.values()];
-  // Most shards have no rules, and this is most of an idle master's work. So each host is looked up only once.
+  // Most shards have no rules, so each of their hosts is looked up only once.
   if (spec.placement.length === 0) {
-    const hosts = hostIds.map((hostId) => ctx.view.db.hosts.get(hostId));
+    const hosts = hostIds.map((hostId) => byId.get(hostId));
     return hosts.some((host, at) => !host || hosts.some((other, i) => i > at && crowdingBetween(host, other) > 0));
   }
   return hostIds.some((hostId) => {
