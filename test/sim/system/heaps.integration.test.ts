@@ -85,7 +85,9 @@ test("a repair that does not fit waits and says so, and finishes when a host joi
 });
 
 test("balancing moves shards to a small heap only while it stays below the warning level", async () => {
-  const { world, restart, countOf, assertSafe } = await nearlyFull(true);
+  const { system, world, restart, countOf, assertSafe } = await nearlyFull(true);
+  // Otherwise the host would load its two former replicas before the masters stop them, and they do not fit.
+  system.wipe(SPARE);
   // One replica would take it to 75 %, which a repair may do.
   restart(SPARE, 315 * KB);
   await world.run(20_000);
