@@ -94,7 +94,10 @@ test("the code of the guides compiles", () => {
 
 test("the index links to every page of docs/", () => {
   // The generated reference of the API has an index of its own.
-  const pages = textFiles().filter((path) => /^docs\/(?!README|reference\/api\/(?!README)).*\.md$/.test(path));
+  const pages = textFiles()
+    .filter((path) => /^docs\/(?!README|reference\/api\/(?!README)).*\.md$/.test(path))
+    // A page that has moved stays behind for old links. The index links to the new one.
+    .filter((path) => !read(path).includes("This page has moved to"));
   assert.ok(pages.length > guides.length);
   const index = read("docs/README.md");
   assert.deepEqual(
