@@ -23,8 +23,9 @@ export interface TimedCall {
 
 export class Backlog<Call extends TimedCall> {
   readonly object: string;
-  /** In the order in which they were made. */
-  readonly calls = new Set<Call>();
+  readonly #calls = new Set<Call>();
+  /** The number of calls of each method, so that the cost of a long backlog is cheap to compute. */
+  readonly #counts = new Map<string, number>();
   /** The calls that the server counts as open. */
   readonly sent = new Set<Call>();
   /** By method: the last intervals before its replies, and their median. A method has no cost until it is measured. */
@@ -34,6 +35,20 @@ export class Backlog<Call extends TimedCall> {
 
   constructor(object: string) {
     this.object = object;
+  }
+
+  /** In the order in which they were made. */
+  get calls(): ReadonlySet<Call> {
+    return this.#calls;
+  }
+
+  add(call: Call): void {
+    this.#calls.add(call);
+    this.#count(call, 1);
+  }
+
+  delete(call: Call): void {
+    if (this.#calls.delete(call)) this.#count(call, -1);
   }
 
   onReply(call: Call, nowMs: number): void {
@@ -50,8 +65,8 @@ export class Backlog<Call extends TimedCall> {
   /** True if a new call would wait too long. It then counts as rejected. */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)
-      ? this.#costOf(this.calls) > OVERLOAD_WAIT_SHARE * timeoutMs
-      : this.#hasLasted(nowMs) && this.#costOf(this.calls) > timeoutMs;
+      ? this.#totalCost() > OVERLOAD_WAIT_SHARE * timeoutMs
+      : this.#hasLasted(nowMs) && this.#totalCost() > timeoutMs;
     return isTooLong && this.#noteRejection(timeoutMs, nowMs);
   }
 
@@ -60,6 +75,16 @@ export class Backlog<Call extends TimedCall> {
     const margin = this.#overload.covers(call.timeoutMs, nowMs) ? 2 : 1;
     const isLate = this.#hasLasted(nowMs) && nowMs + margin * this.#costOf([...this.sent, call]) >= call.endMs;
     return isLate && this.#noteRejection(call.timeoutMs, nowMs);
+  }
+
+  #count({ invocation: { name } }: Call, change: number): void {
+    this.#counts.set(name, (this.#counts.get(name) ?? 0) + change);
+  }
+
+  #totalCost(): number {
+    let costMs = 0;
+    for (const [name, count] of this.#counts) costMs += count * (this.#paces.get(name)?.ms ?? 0);
+    return costMs;
   }
 
   #costOf(calls: Iterable<Call>): number {

@@ -80,7 +80,7 @@ export class Calls {
         signal?.removeEventListener("abort", abort);
         this.#open.delete(id);
         this.#waiting.delete(call);
-        backlog.calls.delete(call);
+        backlog.delete(call);
         this.#forgetIfIdle(backlog);
         if (result instanceof OpError) reject(result);
         else resolve(result);
@@ -99,7 +99,7 @@ export class Calls {
       };
       signal?.addEventListener("abort", abort);
       this.#open.set(id, call);
-      backlog.calls.add(call);
+      backlog.add(call);
       this.#waiting.add(call);
       this.#link.flush();
     });
