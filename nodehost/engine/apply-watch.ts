@@ -1,10 +1,11 @@
 /**
- * Finds the replicas of this host that do not keep up with their shards, and moves their leaderships away. Raft does not
- * notice them, because their cores go on sending heartbeats and acknowledging entries. Needs no master.
+ * Finds the replicas of this host that do not keep up with their shards, and moves their leaderships away. Raft does
+ * not notice them, because their cores keep sending heartbeats and acknowledging entries. Needs no master.
  *
- * A replica that stands at an entry, or is often late, asks the other voters how far they are (applying/diagnosis.ts compares).
- * So does one whose state machine is damaged (applying/damage-case.ts), or that is not ready to lead
- * (applying/unready-case.ts). Healthy replicas send nothing, and the questions do not wake a quiesced shard.
+ * A replica that makes no progress, or often applies late, asks the other voters for their progress, and
+ * applying/diagnosis.ts compares the answers. So does a replica whose state machine is damaged
+ * (applying/damage-case.ts), or that is not ready to lead (applying/unready-case.ts). Healthy replicas send nothing,
+ * and the queries do not wake a quiesced shard.
  */
 
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
@@ -17,18 +18,19 @@ import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
 import { UnreadyCase } from "./applying/unready-case.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
-const LOOK_MS = 500;
-/** Pause between two attempts to hand over, in election timeouts. The shard takes no proposal during an attempt. */
+const POLL_MS = 500;
+/** Pause between two attempts to hand over, in election timeouts. The shard accepts no proposal during an attempt. */
 const RETRY_TIMEOUTS = 10;
 /**
- * A replica that gave up its leadership for being slow does not ask for it back for this long, and twice as long after
- * each repetition. If it is the load of leading that makes a replica slow, the leadership would otherwise circle.
+ * A replica that gave up its leadership for being slow avoids leading for this long, and twice as long after each
+ * repetition. Otherwise, if the load of leading is what makes a replica slow, the leadership would keep rotating
+ * between the replicas.
  */
-const SHY_MS = 60_000;
-const SHY_MS_MAX = 3_600_000;
+const LEADER_BACKOFF_MS = 60_000;
+const LEADER_BACKOFF_MS_MAX = 3_600_000;
 /**
  * While a host is starting its replicas, only this many of its leaders look for a successor at a time. In a cold start
- * with thousands of shards, their questions would slow the start, and the first host to open would get every leader.
+ * with thousands of shards, their queries would slow the start, and the first host to open would get every leader.
  */
 const OPENING_CASES_MAX = 32;
 /** If no replica has started for this long, the host may not open soon, and the limit above is lifted. */
@@ -48,8 +50,8 @@ export class ApplyWatch {
   readonly #ports: TurnPorts;
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
   readonly #cases = new Map<Replica, Case>();
-  readonly #shy = new WeakMap<Replica, { readonly forMs: number; readonly untilMs: TimeMs }>();
-  #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  readonly #backoffs = new WeakMap<Replica, { readonly forMs: number; readonly untilMs: TimeMs }>();
+  #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   #steps = 0;
   #lastStartMs: TimeMs = 0;
 
@@ -63,14 +65,17 @@ export class ApplyWatch {
     this.#lastStartMs = this.#runningMs(this.#ports.env.now());
   }
 
-  /** Called on the host's tick. `steps` counts the turns of all replicas: an idle host need not look at them. */
+  /**
+   * Called on the host's tick. `steps` counts the turns of all replicas: while it does not change, the host is idle and
+   * skips the scan.
+   */
   tick(nowMs: TimeMs, steps: number): void {
-    if (nowMs - this.#lookedMs < LOOK_MS) return;
-    this.#lookedMs = nowMs;
+    if (nowMs - this.#polledMs < POLL_MS) return;
+    this.#polledMs = nowMs;
     if (steps !== this.#steps || this.isOpening) this.#openCases(nowMs);
     this.#steps = steps;
     let hasAsked = false;
-    for (const [replica, open] of this.#cases) hasAsked = this.#look(replica, open, nowMs) || hasAsked;
+    for (const [replica, open] of this.#cases) hasAsked = this.#poll(replica, open, nowMs) || hasAsked;
     if (hasAsked) this.#ports.transport.flush();
   }
 
@@ -84,21 +89,21 @@ export class ApplyWatch {
   }
 
   /**
-   * `replica` is the addressee. A damaged one does not answer, because it does no better than any other. The caller
-   * flushes the transport, once for all questions of a frame.
+   * `replica` is the addressee. A damaged replica does not answer, because it could not replace the asking one. The
+   * caller flushes the transport, once for all queries of a frame.
    */
   onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
     if (!replica.serving || replica.rsm.damage !== undefined) return;
     const { env, transport } = this.#ports;
     const nowMs = env.now();
-    const isShy = nowMs < (this.#shy.get(replica)?.untilMs ?? 0);
+    const isBackingOff = nowMs < (this.#backoffs.get(replica)?.untilMs ?? 0);
     const isFit = !replica.avoidsLeadership && !replica.lacksRoom && replica.rsm.isSnapshotting !== true;
     transport.send(from.hostId, {
       ...header(replica, query.from),
       type: HostMessageType.ApplyResp,
       applied: replica.rsm.applied,
       delayMs: Math.round(replica.applyDelay?.delayMs(nowMs) ?? 0),
-      mayLead: isFit && !isShy && !this.isOpening && replica.rsm.isUnchecked !== true,
+      mayLead: isFit && !isBackingOff && !this.isOpening && replica.rsm.isUnchecked !== true,
     });
   }
 
@@ -112,8 +117,8 @@ export class ApplyWatch {
     open?.unready?.onAnswer(answer.from, answer, runningMs);
   }
 
-  /** Returns true if it has sent questions. */
-  #look(replica: Replica, open: Case, nowMs: TimeMs): boolean {
+  /** Returns true if it has sent queries. */
+  #poll(replica: Replica, open: Case, nowMs: TimeMs): boolean {
     const { diagnosis } = open;
     this.#pollUnready(replica, open, nowMs);
     if (!replica.serving) {
@@ -122,7 +127,7 @@ export class ApplyWatch {
     }
     const { damage } = replica.rsm;
     if (damage !== undefined) {
-      this.#lookAtDamage(replica, open, damage, nowMs);
+      this.#pollDamaged(replica, open, damage, nowMs);
       this.#ask(replica);
       return true;
     }
@@ -142,7 +147,7 @@ export class ApplyWatch {
     return asks;
   }
 
-  /** The followers of a host that opens ask nothing, because there may be thousands of them. */
+  /** While the host is opening, its followers send no queries, because there may be thousands of them. */
   #isUnready({ rsm, raft }: Replica): boolean {
     return rsm.isUnchecked === true || (this.isOpening && raft.role === "leader");
   }
@@ -163,7 +168,7 @@ export class ApplyWatch {
     });
   }
 
-  #lookAtDamage(replica: Replica, open: Case, damage: Damage, nowMs: TimeMs): void {
+  #pollDamaged(replica: Replica, open: Case, damage: Damage, nowMs: TimeMs): void {
     const { shardId, replicaId, raft, rsm, trouble } = replica;
     open.damaged ??= new DamageCase(rsm.applied, this.#runningMs(nowMs));
     open.damaged.poll(damage, rsm.applied, this.#runningMs(nowMs));
@@ -185,7 +190,8 @@ export class ApplyWatch {
         : "serves no more calls, and only votes";
       this.#ports.logger.warn({ shardId, replicaId }, `the damaged replica ${what}`);
     } else if (isHalted) {
-      // It may have halted after it yielded. That ends the requests which still wait for it.
+      // The state machine may have halted since the replica yielded. Setting the trouble again fails the requests that
+      // still wait for it.
       replica.setTrouble(trouble);
     }
     if (servesOn || raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
@@ -211,10 +217,10 @@ export class ApplyWatch {
     const nowMs = this.#ports.env.now();
     open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
     if (kind === "slow") {
-      const last = this.#shy.get(replica);
-      const isRepeated = last !== undefined && nowMs < last.untilMs + SHY_MS_MAX;
-      const forMs = isRepeated ? Math.min(2 * last.forMs, SHY_MS_MAX) : SHY_MS;
-      this.#shy.set(replica, { forMs, untilMs: nowMs + forMs });
+      const last = this.#backoffs.get(replica);
+      const isRepeated = last !== undefined && nowMs < last.untilMs + LEADER_BACKOFF_MS_MAX;
+      const forMs = isRepeated ? Math.min(2 * last.forMs, LEADER_BACKOFF_MS_MAX) : LEADER_BACKOFF_MS;
+      this.#backoffs.set(replica, { forMs, untilMs: nowMs + forMs });
     }
     const lasts = (): boolean => replica.trouble !== undefined;
     this.#ports.handovers.begin(replica, { lasts, successors, stepsDown: kind !== "slow" });
@@ -230,7 +236,7 @@ export class ApplyWatch {
     }
   }
 
-  /** An update cannot end while the process stands still, so that time does not count against it. */
+  /** An update cannot end while the process is stalled, so that time does not count against it. */
   #runningMs(nowMs: TimeMs): TimeMs {
     return nowMs - this.#ports.lostMs();
   }

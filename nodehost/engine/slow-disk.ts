@@ -54,7 +54,9 @@ export class SlowDisk {
   #waitedMs = 0;
   /** The replicas that began a transfer during this append. */
   readonly #trials = new Set<LedReplica>();
-  /** Doubles with each append that uses it up, so that a disk that stays slow soon loses all its leaders. */
+  /**
+   * Doubles after each slow append that reaches this limit, so that a disk that stays slow soon loses all its leaders.
+   */
   #trialsMax = FIRST_TRIALS;
   #lastTrialMs: TimeMs = 0;
   /**

@@ -1,11 +1,11 @@
 /**
  * Decides what is wrong with a replica that has not applied its committed entries, by comparing it with the other
- * voters. `ApplyTrouble` describes the results. Damage is the matter of damage-case.ts.
+ * voters. `ApplyTrouble` describes the results. damage-case.ts handles damaged state machines.
  *
  * Invariants:
  * - A replica is stalled or slow only on the evidence of a voter that does better. If all replicas hang at one entry,
  *   or are equally slow, none is to blame.
- * - Replicas cut their batches differently, so a voter counts as ahead only when it has applied the whole batch.
+ * - Batch boundaries differ between replicas, so a voter counts as ahead only when it has applied the whole batch.
  * - The time of a stall counts from the moment at which another voter was known to be ahead. A long command ends at
  *   different moments on the replicas, and that alone is not a stall.
  */
@@ -13,16 +13,19 @@ import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { LATE_MS } from "./apply-delay.js";
 
-/** A replica is stalled this long after another voter has applied the entry at which it stands. */
+/** A replica counts as stalled this long after another voter has applied the entry that it is still working on. */
 export const STALLED_MS = 2_000;
-/** A replica that stands at an entry for this long without being stalled is stuck. */
+/**
+ * A replica that makes no progress for this long is "stuck", unless it counts as stalled because another voter is
+ * ahead.
+ */
 const STUCK_MS = 5_000;
 /**
  * A replica is slow if its entries wait `SLOW_FACTOR` times as long as another voter's entries. It has recovered below
  * half that factor.
  */
 const SLOW_FACTOR = 4;
-/** A slow replica counts as well after this time without a late entry, because an idle one gives no evidence. */
+/** A slow replica counts as recovered after this time without a late entry, because an idle one gives no evidence. */
 const SLOW_FORGET_MS = 10_000;
 export const ANSWER_LIFE_MS = 3_000;
 
@@ -50,7 +53,7 @@ export interface Symptoms {
   readonly sinceLateMs: number;
 }
 
-/** All times are on a clock that stands still while the process does. */
+/** All times are on a clock that excludes stalls of this process. */
 export class Diagnosis {
   kind: ApplyTrouble["kind"] | undefined;
   /** True if the other voters must be asked for their progress. */
@@ -84,7 +87,7 @@ export class Diagnosis {
     this.needsEvidence = stands || this.#isSlow || symptoms.isOftenLate;
   }
 
-  /** The voters that would serve clients better than this replica. Those that want to lead, if there are any. */
+  /** The voters that would serve clients better than this replica. If some of them are willing to lead, only those. */
   successors({ lastIndex, delayMs }: Symptoms): ReplicaId[] {
     const isBetter = (voter: VoterProgress): boolean =>
       this.kind === "slow" ? SLOW_FACTOR * voter.delayMs <= delayMs : voter.applied >= lastIndex;
