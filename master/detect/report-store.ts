@@ -42,7 +42,7 @@ export interface Mismatch {
 }
 
 /** The highest fence (lineage, term) of any master that a host has obeyed. */
-export type Witness = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
+export type ObeyedFence = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
 /** The read-only part, for the planner. */
 export interface ReportView {
@@ -52,7 +52,7 @@ export interface ReportView {
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
   /** Includes hosts that have only sent deltas. */
-  witnesses(): Iterable<Witness>;
+  obeyedFences(): Iterable<ObeyedFence>;
   all(): IterableIterator<HostReport>;
   /** The latest report of a host. */
   of(hostId: HostId): HostReport | undefined;
@@ -101,7 +101,7 @@ export class ReportStore implements ReportView {
   leaderChanges = 0;
   readonly #hosts = new Map<HostId, HostEntry>();
   /** Hosts that have not sent a full report. */
-  readonly #strangers = new Map<HostId, Witness>();
+  readonly #deltaOnlyHosts = new Map<HostId, ObeyedFence>();
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /** Shards of which a host has ever had more than one replica. They are rare and need an exact count. */
   readonly #crowded = new Set<ShardId>();
@@ -138,8 +138,8 @@ export class ReportStore implements ReportView {
   }
 
   /** Numbers of hosts that have sent a full report, and of those of which only deltas have arrived. */
-  get counts(): { readonly reported: number; readonly strangers: number } {
-    return { reported: this.#hosts.size, strangers: this.#strangers.size };
+  get counts(): { readonly reported: number; readonly deltaOnlyHosts: number } {
+    return { reported: this.#hosts.size, deltaOnlyHosts: this.#deltaOnlyHosts.size };
   }
 
   get hasChanged(): boolean {
@@ -169,7 +169,7 @@ export class ReportStore implements ReportView {
 
   /** Replaces the host's last report. The detector must have accepted it. */
   onReport(info: NodeHostInfo): void {
-    this.#strangers.delete(info.hostId);
+    this.#deltaOnlyHosts.delete(info.hostId);
     const before = this.#hosts.get(info.hostId);
     const byShard = new Map<ShardId, ClusterInfo>();
     const doubles: ClusterInfo[] = [];
@@ -215,8 +215,8 @@ export class ReportStore implements ReportView {
    * Handles a delta that cannot be applied. Keeps only the highest master fence (lineage, term) that the host has
    * obeyed, as it never decreases.
    */
-  onStranger({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
-    this.#strangers.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
+  onDeltaOnlyHost({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
+    this.#deltaOnlyHosts.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
   }
 
   /**
@@ -302,9 +302,9 @@ export class ReportStore implements ReportView {
     }
   }
 
-  *witnesses(): Generator<Witness> {
+  *obeyedFences(): Generator<ObeyedFence> {
     for (const { info } of this.#hosts.values()) yield info;
-    yield* this.#strangers.values();
+    yield* this.#deltaOnlyHosts.values();
   }
 
   all(): IterableIterator<HostReport> {

@@ -68,7 +68,7 @@ test("a host that objects after an early end stops the masters for good; one tha
   bootstrapGuard.whyNotInitialised();
   await time.run(1_000);
   assert.equal(bootstrapGuard.whyNotInitialised(), "");
-  reports.onStranger(obeyed(0, 3));
+  reports.onDeltaOnlyHost(obeyed(0, 3));
   const registered = Object.create(db, { hosts: { value: new Map([["h1", {}]]) } });
   assert.equal(bootstrapGuard.whyObserveOnly(registered, own), "");
   assert.match(bootstrapGuard.whyObserveOnly(db, own), /refused: host h1 has obeyed masters/);
@@ -114,7 +114,7 @@ test("a host that sends only changes to its former masters also shows it", async
   bootstrapGuard.whyNotInitialised();
   const change = obeyed(0, 3);
   assert.equal(reports.takesDelta(change), false);
-  reports.onStranger(change);
+  reports.onDeltaOnlyHost(change);
   await time.run(LISTEN_MS);
   assert.match(
     bootstrapGuard.whyNotInitialised(),

@@ -76,8 +76,8 @@ export class BootstrapGuard {
     }
     const objection = this.#objection(() => true);
     if (objection !== "") return objection;
-    const [witness] = reports.witnesses();
-    const isAnswered = witness !== undefined && env.now() - this.#sinceMs >= ANSWER_MS;
+    const [obeyed] = reports.obeyedFences();
+    const isAnswered = obeyed !== undefined && env.now() - this.#sinceMs >= ANSWER_MS;
     return this.isListening && !isAnswered ? "not initialised yet: checking for other masters" : "";
   }
 
@@ -144,7 +144,7 @@ export class BootstrapGuard {
       hostId,
       highestMasterLineage: lineage,
       highestMasterTerm: term,
-    } of this.#options.reports.witnesses()) {
+    } of this.#options.reports.obeyedFences()) {
       const fence = { lineage, term };
       if (isAbove(fence, highest?.fence ?? NOBODY) && counts(hostId)) highest = { hostId, fence };
     }

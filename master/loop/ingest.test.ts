@@ -90,7 +90,7 @@ test("a host known only by a delta is asked for a full report, and ignored until
   const { detector, reports, whole, delta } = await rig();
   assert.deepEqual(pulled(await delta(deltaOf(info("h1", 1)))), PULLED);
   assert.deepEqual(
-    Array.from(reports.witnesses(), ({ hostId }) => hostId),
+    Array.from(reports.obeyedFences(), ({ hostId }) => hostId),
     ["h1"],
     "whom it has obeyed counts",
   );

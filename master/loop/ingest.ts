@@ -200,7 +200,7 @@ export class Ingest {
     if (message.unverified !== undefined) this.#options.onUnverified(info.hostId, message.unverified);
     this.#pulls.delete(info.hostId);
     if (!reports.takesDelta(info)) {
-      reports.onStranger(info);
+      reports.onDeltaOnlyHost(info);
       if (info.featureLevel < FEATURE_LEVEL) this.#olderUnreportedMs = env.now();
       this.#incomplete.add(info.hostId);
       this.#answer(message, info.hostId, { verdict: undefined, pull: { all: true, buckets: [] } });

@@ -155,7 +155,7 @@ test("a new leader of many shards only registers hosts while it waits for their 
   const { reports } = planned.master();
   const [report = assert.fail()] = reports.all();
   const late = { ...report, hostId: "late", clusterInfo: [], logInfo: [], logInfoIncluded: true };
-  reports.onStranger(late);
+  reports.onDeltaOnlyHost(late);
   state.isLarge = true;
   await world.run(10 * CYCLE_MS);
   assert.deepEqual([plans.length, loop.isReadingReports, [...state.proposed]], [0, true, ["registerHost"]]);

@@ -14,7 +14,7 @@ function intakeOf(size: number, mode: Mode = "warming", hasPlanned = false) {
   const db = { ...VIEW.db, shards: Object.create(VIEW.db.shards, { size: { value: size } }) };
   return (effectiveMs: number, reported: number): boolean => {
     const view = { ...VIEW, db, detector: { ...VIEW.detector, mode, effectiveMs } };
-    return intake.update(view, { reported, strangers: 100 - reported }, hasPlanned);
+    return intake.update(view, { reported, deltaOnlyHosts: 100 - reported }, hasPlanned);
   };
 }
 

@@ -13,7 +13,7 @@ const FEW_SHARDS = 10_000;
 export interface ReportCounts {
   /** Hosts that have sent a full report, and those that have sent only deltas. */
   readonly reported: number;
-  readonly strangers: number;
+  readonly deltaOnlyHosts: number;
 }
 
 export class ReportIntake {
@@ -35,11 +35,11 @@ export class ReportIntake {
   }
 
   /** Called once in each cycle. `hasPlanned`: this leadership has made a plan. */
-  update({ db, detector, config }: PlanView, { reported, strangers }: ReportCounts, hasPlanned: boolean): boolean {
+  update({ db, detector, config }: PlanView, { reported, deltaOnlyHosts }: ReportCounts, hasPlanned: boolean): boolean {
     if (reported !== this.#reported) this.#grewMs = detector.effectiveMs;
     this.#reported = reported;
     const isNew = detector.connected && (!hasPlanned || detector.mode === "warming");
-    const arrives = strangers > 0 && detector.effectiveMs - this.#grewMs < config.timing.suspectMs;
+    const arrives = deltaOnlyHosts > 0 && detector.effectiveMs - this.#grewMs < config.timing.suspectMs;
     const isReading = db.shards.size > FEW_SHARDS && isNew && arrives;
     // One more cycle registers the last hosts. The shards of an unregistered host are expensive to examine.
     this.#isOn = isReading || this.#wasReading;

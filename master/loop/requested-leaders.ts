@@ -1,23 +1,23 @@
 /**
- * Leaderships that operators ordered. An order ends when the replica leads, or after `ORDER_MS`. Orders are not stored
+ * Leaderships that operators ordered. An order ends when the replica leads, or after `REQUEST_MS`. Orders are not stored
  * in shard 0: a transfer takes a moment, and the caller repeats an order that is lost with its master.
  */
 import type { Env } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { ReportView } from "../detect/index.js";
 
-const ORDER_MS = 30_000;
+const REQUEST_MS = 30_000;
 /** The planner must see each request, also one that is fulfilled from the start, so that balancing respects the choice. */
 const KEPT_MS_MIN = 2_000;
 
-interface Order {
+interface LeaderRequest {
   readonly replicaId: ReplicaId;
   readonly atMs: TimeMs;
 }
 
 export class RequestedLeaders {
   readonly #env: Env;
-  readonly #orders = new Map<ShardId, Order>();
+  readonly #requests = new Map<ShardId, LeaderRequest>();
 
   constructor(env: Env) {
     this.#env = env;
@@ -25,19 +25,19 @@ export class RequestedLeaders {
 
   /** Replaces an earlier order for the shard. */
   add(shardId: ShardId, replicaId: ReplicaId): void {
-    this.#orders.set(shardId, { replicaId, atMs: this.#env.now() });
+    this.#requests.set(shardId, { replicaId, atMs: this.#env.now() });
   }
 
   /** Removes the orders that are done or too old, and returns the others. */
   open(reports: Pick<ReportView, "leaderOf">): ReadonlyMap<ShardId, ReplicaId> {
-    for (const [shardId, { replicaId, atMs }] of this.#orders) {
+    for (const [shardId, { replicaId, atMs }] of this.#requests) {
       const leads = reports.leaderOf(shardId, () => true)?.info.replicaId === replicaId;
-      if (this.#env.now() - atMs >= (leads ? KEPT_MS_MIN : ORDER_MS)) this.#orders.delete(shardId);
+      if (this.#env.now() - atMs >= (leads ? KEPT_MS_MIN : REQUEST_MS)) this.#requests.delete(shardId);
     }
-    return new Map([...this.#orders].map(([shardId, { replicaId }]) => [shardId, replicaId]));
+    return new Map([...this.#requests].map(([shardId, { replicaId }]) => [shardId, replicaId]));
   }
 
   clear(): void {
-    this.#orders.clear();
+    this.#requests.clear();
   }
 }
