@@ -105,7 +105,7 @@ export class ReportStore implements ReportView {
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /** Shards of which a host has ever had more than one replica. They are rare and need an exact count. */
   readonly #crowded = new Set<ShardId>();
-  /** Leaders that have stepped down or ended, until a successor reports. */
+  /** Leaders that have stepped down or exited. Each is kept until the next leader reports. */
   readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
   #highestReplicaId = 0;
   readonly #heardMs: number;
@@ -385,7 +385,7 @@ export class ReportStore implements ReportView {
   }
 }
 
-/** A spread would reserve room for 16 more hosts in each list, and `concat` is slow. */
+/** A spread would reserve memory for 16 more hosts in each list, and `concat` is slow. */
 function withHost(hosts: readonly HostId[], hostId: HostId): HostId[] {
   return hosts.toSpliced(hosts.length, 0, hostId);
 }

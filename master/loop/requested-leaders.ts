@@ -1,6 +1,7 @@
 /**
- * Leaderships that operators ordered. An order ends when the replica leads, or after `REQUEST_MS`. Orders are not stored
- * in shard 0: a transfer takes a moment, and the caller repeats an order that is lost with its master.
+ * The leader transfers that operators have requested. A request ends when the replica leads, or after `REQUEST_MS`.
+ * Requests are not stored in shard 0: a transfer takes only a moment, and the caller repeats a request that is lost
+ * with its master.
  */
 import type { Env } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
@@ -23,12 +24,12 @@ export class RequestedLeaders {
     this.#env = env;
   }
 
-  /** Replaces an earlier order for the shard. */
+  /** Replaces an earlier request for the shard. */
   add(shardId: ShardId, replicaId: ReplicaId): void {
     this.#requests.set(shardId, { replicaId, atMs: this.#env.now() });
   }
 
-  /** Removes the orders that are done or too old, and returns the others. */
+  /** Removes the requests that are done or too old, and returns the others. */
   open(reports: Pick<ReportView, "leaderOf">): ReadonlyMap<ShardId, ReplicaId> {
     for (const [shardId, { replicaId, atMs }] of this.#requests) {
       const leads = reports.leaderOf(shardId, () => true)?.info.replicaId === replicaId;

@@ -33,9 +33,9 @@ export class PlanContext {
   readonly #planned = new Map<HostId, number>();
   /** Total weight (transfer-weight.ts) of the open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
-  /** The sum of their ids, which changes whenever one of them begins or ends. */
+  /** The sum of the ids of those operations. It changes whenever one of them begins or ends, which shows progress. */
   readonly #incomingIds = new Map<HostId, number>();
-  /** The incoming repairs that copy a large shard. */
+  /** The number of open repairs that bring a large shard to each host. */
   readonly #incomingLarge = new Map<HostId, number>();
   readonly #changing = new Set<ShardId>();
   readonly #requests = new Map<HostId, number>();
@@ -67,7 +67,7 @@ export class PlanContext {
     this.seed = seed;
     this.memory = new PassMemory(view.memory, nowMs, view.config.coolMs);
     for (const operation of view.db.operations.values()) this.#count(operation);
-    // The time of a standstill runs even while no repair waits for the host.
+    // The stall timer must also run while no repair is waiting for the host.
     for (const hostId of this.#incoming.keys()) this.areSnapshotTransfersStalled(hostId);
     this.slow = slowHosts(this);
   }
@@ -81,7 +81,7 @@ export class PlanContext {
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
       this.noteRepair(operation.shardId);
-      // The next copy may begin while the members of this shard are still being changed.
+      // After the catch-up only membership changes remain, so the next snapshot transfer may begin.
       const isCopying = operation.step <= operation.steps.findIndex(({ kind }) => kind === "catchUp");
       if (joins !== undefined && isCopying) this.countSnapshotTransfer(operation, joins.hostId);
       return;
@@ -91,8 +91,9 @@ export class PlanContext {
   }
 
   /**
-   * True if the operation has stood at a step for `downMs` without copying, as when its shard has lost its quorum. It
-   * then takes no place in the limits, or a few such shards would stop all repairs.
+   * True if the operation has been stuck at one step for `downMs` without transferring data, for example because its
+   * shard has lost its quorum. It then no longer counts towards the limits. Otherwise a few such shards would block all
+   * repairs.
    */
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;
@@ -113,7 +114,7 @@ export class PlanContext {
     return rules;
   }
 
-  /** A replica on the host has been stalled, slow or behind for so long that it must leave. */
+  /** Records that a replica on the host has been stalled, slow or behind for so long that it must be replaced. */
   markUnhealthyReplica(hostId: HostId): void {
     const { failCoolMaxMs } = this.view.config.timing;
     this.memory.startCooldown(["sick", hostId, this.host(hostId)?.incarnation?.counter], failCoolMaxMs);
@@ -125,8 +126,9 @@ export class PlanContext {
   }
 
   /**
-   * True if the host has recently failed, was a bad target of a copy, or is sick. Such a host is the last choice for a
-   * repair, and balancing must not bring back the replicas that have just left it.
+   * True if the host has recently failed, has failed as the target of a snapshot transfer, or has had an unhealthy
+   * replica. Such a host is the last choice for a repair, and balancing must not bring back the replicas that have just
+   * left it.
    */
   isAvoided(hostId: HostId): boolean {
     const host = this.host(hostId);
@@ -201,8 +203,8 @@ export class PlanContext {
   }
 
   /**
-   * True while the host's process is so new that its code is not optimised yet. It is the last choice as the
-   * successor of a leader, but still gets its own share back after an orderly restart.
+   * True while the host's process is so new that its code is not optimized yet. eligibility.ts says what that means for
+   * leader transfers.
    */
   isCold(hostId: HostId): boolean {
     return (this.view.reports.of(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
@@ -291,7 +293,9 @@ export class PlanContext {
     return this.#incoming.get(hostId) ?? 0;
   }
 
-  /** True if no copy to the host has begun or ended for so long that a repair stops waiting for the host. */
+  /**
+   * True if no snapshot transfer to the host has begun or ended for so long that a repair stops waiting for the host.
+   */
   areSnapshotTransfersStalled(hostId: HostId): boolean {
     const timeoutMs = Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs);
     return this.memory.host(hostId).hasLasted("sameCopies", timeoutMs, this.#incomingIds.get(hostId));
@@ -311,7 +315,10 @@ export class PlanContext {
     if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
   }
 
-  /** Counts the copies that an open or planned operation makes. During a split each member holds its shard twice. */
+  /**
+   * Reserves capacity for the replicas that an open or planned operation creates. During a split, each member holds the
+   * shard's data twice.
+   */
   noteSteps({ shardId, kind, steps }: Pick<Operation, "shardId" | "kind" | "steps">): void {
     this.#changing.add(shardId);
     const members = kind === "split" ? this.view.reports.replicasOf(shardId) : [];

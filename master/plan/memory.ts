@@ -97,7 +97,7 @@ interface ShardMemory {
   requests?: Map<string, number>;
 }
 
-/** The owner of each kind of cooldown. */
+/** The name of a cooldown, followed by what it belongs to. */
 type CooldownKey =
   | readonly [ClusterCooldown]
   | readonly [HostCooldown, HostId, incarnation: number | undefined]

@@ -227,7 +227,7 @@ export function shortageText({ placed, voters, waits }: HostShortage): string {
   return `${placed} of ${counted(voters, "voter")} placed; ${waitsText(waits)}`;
 }
 
-/** Follows a number of hosts. */
+/** Each text follows a number of hosts, as in "3 not admitted". */
 const hostObstacleText = renderer<HostObstacle>({
   taken: "already hold a replica or its data",
   notAdmitted: "not admitted",

@@ -1,6 +1,6 @@
 /**
  * Every reason why a shard, an operation or the whole planner waits. docs/internals/masters.md lists what ends each
- * kind, and wait-text.ts has the sentences. One kind has one exit; its variants are data.
+ * kind, and wait-text.ts has the sentences. Waits that end in the same way share a kind, and differ only in their data.
  *
  * Rules branch on kinds only. A string in a wait is a name, a stored reason, or evidence that is only shown.
  */
@@ -51,7 +51,7 @@ type PlannerWait =
 
 export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
 export type Hold = Case<"held", { reason: string }>;
-/** `blocked`: the operation that is not opened. Undefined for a step of an open one. */
+/** `blocked` is the operation that cannot be opened. It is undefined if a step of an open operation waits. */
 export type GuardWait = Case<"quorumGuard", { obstacle: GuardObstacle; blocked?: "add" | { remove: ReplicaId } }>;
 
 type ShardWait =
@@ -92,7 +92,10 @@ type OperationWait =
   | Case<"splitEnd", { awaits: "retire" | "thaw" | { child: ShardId } }>
   | Case<"unknownSplit", { state: UnknownSplit }>;
 
-/** Shown among the waits, but nothing waits for it. `wanted` has the reason of the operation that the next wait delays. */
+/**
+ * A note that is shown among the waits, but delays nothing. A `wanted` finding gives the reason for the operation that
+ * the following wait delays.
+ */
 type Finding = Case<
   "finding",
   { about: "wanted" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
@@ -115,7 +118,7 @@ export interface Rejection {
   readonly hosts: number;
 }
 
-/** A new shard has places for only some of its voters. */
+/** Hosts were found for only some of a new shard's voters. */
 export interface HostShortage {
   readonly placed: number;
   readonly voters: number;
@@ -224,7 +227,10 @@ export type SplitObstacle =
   | Case<"noRoom", { shardId: ShardId; hostId: HostId; evidence: string }>
   | Case<"lowRoom", { shardId: ShardId; hostId: HostId; resource: ResourceName }>
   | Case<"hostSplitting", { shardId: ShardId; hostId: HostId }>
-  /** The pause needs consent: that of `--allow-pause` on the same request, or a split by hand under `auto`. */
+  /**
+   * The pause needs the operator's consent: `--allow-pause` on the same request (`longPause`), or a manual split in a
+   * keyspace with `auto` (`oversized`).
+   */
   | Case<"longPause" | "oversized", { shardId: ShardId; pauseMs: number }>
   | Case<"restrained", { restraints: readonly Restraint[] }>
   | Case<"mode", { restraint: Restraint | undefined }>

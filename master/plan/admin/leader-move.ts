@@ -86,7 +86,7 @@ interface Ordered {
   readonly notDone: readonly NotDone[];
 }
 
-/** Requests the transfers of all open orders. */
+/** Plans the leader transfers that operators have requested and that are still open. */
 export function transferRequestedLeaders(ctx: PlanContext): Ordered {
   const actions: PlannedAction[] = [];
   const notDone: NotDone[] = [];
