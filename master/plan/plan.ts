@@ -5,8 +5,8 @@
  *
  * Order of actions: registry and confirmed membership → create → restart in place → continue open operations → open new
  * operations, smallest margin first → move leaders off hosts that are taken out of use → stop and remove zombies
- * (replicas that are not members) → relieve hosts that are short of room → follow the operator's planner module →
- * balance leaders → balance replicas.
+ * (replicas that are not members) → relieve hosts that are nearly full → follow the operator's planner module →
+ * balance leaders → balance replicas. Dead hosts are removed if `removeDownAfter` is set.
  *
  * Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
  */
