@@ -528,7 +528,8 @@ export abstract class HostCalls {
 
   /**
    * Linearizable read from the replica on this host, which may be a leader, a follower or a non-voting member. With
-   * `maxAgeMs` the answer may lack the latest writes.
+   * `maxAgeMs` the answer may lack the latest writes. Without `timeoutMs`, a read that was accepted waits for the
+   * `lookup` of earlier reads as long as that takes.
    */
   async syncRead(shardId: ShardId, query: unknown, options?: ReadOptions): Promise<unknown> {
     query = copyIfBytes(query);

@@ -22,7 +22,7 @@ const SHEDDING_TIMEOUTS = 1.5;
 /** While the queue is shedding, it uses the mean throughput. Each sample leaves this weight to the earlier ones. */
 const MEAN_KEPT = 0.85;
 /** While the queue is shedding, it accepts the calls that are expected to wait for at most this share of their timeout. */
-const SHEDDING_WAIT_SHARE = 1 / 2;
+const SHEDDING_WAIT_SHARE = 0.4;
 /**
  * While the queue is shedding, a call runs only if this share of its timeout is left, and `SHEDDING_FINISHES` times the
  * usual time to finish, and `REPLY_MS` for the answer to reach the caller.

@@ -28,8 +28,15 @@ const PIPELINE_FACTOR = 2.5;
 const BATCHING_FACTOR = 40;
 /** The log may need this share of the time that a caller has left. The rest covers errors of the estimate. */
 const SAFE_SHARE = 0.8;
+/**
+ * The backlog is more than a burst once a caller has waited for `beginsFrom` of its timeout. The limit is then stricter,
+ * and stays until no caller has waited for `lastsFrom` during that many `timeouts`, or during `msMax`.
+ */
+const OVERLOAD = { beginsFrom: 0.7, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 };
 /** Growth of the limit per round trip. Storage that buffers writes is very fast until its buffer is full. */
 const GROWTH_MAX = 3;
+/** For the same reason, the limit follows the mean throughput of this period under overload. */
+const MEAN_MS = 4_000;
 /** A queue keeps the throughput at its maximum. If it falls by this factor, the delay is not that of a queue. */
 const THROUGHPUT_DROP = 4;
 
@@ -54,6 +61,9 @@ export class LogWindow {
   /** The last measurement: the log worked off `#measuredSize` in `#measuredMs`. */
   #measuredSize = 0;
   #measuredMs = 1;
+  /** The same over about `MEAN_MS` in which the log was not empty. */
+  #meanSize = 0;
+  #meanMs = 1;
   /** The base delay, and the size of the log when it was measured. */
   #baseMs = Number.POSITIVE_INFINITY;
   #baseSize = 0;
@@ -62,6 +72,7 @@ export class LogWindow {
   /** The earliest deadline that was accepted since the last progress. Later commands share its flush, and delay it. */
   #urgentMs: TimeMs = Number.POSITIVE_INFINITY;
   #hasRefused = false;
+  #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
   #limitsFromMs: TimeMs = 0;
   #limitsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
 
@@ -76,19 +87,27 @@ export class LogWindow {
 
   /** False if the command must wait. `stretch` enlarges the limit for this command. */
   hasRoom({ timeoutMs, deadlineMs }: CallTime, size: number, nowMs: TimeMs, stretch = 1): boolean {
-    if (nowMs >= this.#limitsUntilMs) {
+    const isOverloaded = nowMs < this.#overloadEndMs;
+    if (nowMs >= this.#limitsUntilMs && !isOverloaded) {
       const delayMs = nowMs - (this.#batches[0]?.enteredMs ?? nowMs);
       if (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs)) return true;
       this.#limitsFromMs = nowMs;
     }
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
-    const allowedMs = Math.min(SAFE_SHARE * (urgentMs - nowMs), stretch * this.#wantedMs(deadlineMs - nowMs));
-    const limit = this.#measuredSize * Math.min(stretch * GROWTH_MAX, allowedMs / this.#measuredMs);
+    const allowedMs = Math.min(SAFE_SHARE * (urgentMs - nowMs), stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded));
+    const lastPerMs = this.#measuredSize / this.#measuredMs;
+    const perMs = isOverloaded ? Math.min(lastPerMs, this.#meanSize / this.#meanMs) : lastPerMs;
+    const limit = Math.min(stretch * GROWTH_MAX * this.#measuredSize, allowedMs * perMs);
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = urgentMs;
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
     // Once commands wait, a moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + TARGET_MS;
+    const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
+    if (waitedShare > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom) && !this.isStalled(nowMs)) {
+      const endMs = nowMs + Math.min(OVERLOAD.timeouts * timeoutMs, OVERLOAD.msMax);
+      this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
+    }
     this.#hasRefused = true;
     return false;
   }
@@ -112,13 +131,14 @@ export class LogWindow {
   /** The batches up to `position` are done. Returns true if commands that had to wait should ask again. */
   leave(position: number, now: () => TimeMs): boolean {
     const batches = this.#batches;
+    const sizeBefore = this.#size;
     let last: Batch | undefined;
     for (let first = batches[0]; first !== undefined && first.position <= position; first = batches[0]) {
       this.#size -= first.size;
       last = batches.shift();
     }
     if (last === undefined) return false;
-    this.#measure(last, now());
+    this.#measure(last, sizeBefore - this.#size, now());
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;
     return hasRefused;
@@ -132,18 +152,19 @@ export class LogWindow {
 
   /** True if the limit must begin, when the oldest entry has been in the log for `delayMs`. */
   #hasQueue(delayMs: number, timeoutMs: number): boolean {
-    if (delayMs < QUEUE_FACTOR * this.#baseMs) return delayMs >= timeoutMs;
     // Under a steep overload, the log is far too long by the time that its oldest entry is late.
-    const isGrowingFast = this.#size / this.#bestPerMs >= timeoutMs / 2;
-    return isGrowingFast || delayMs >= Math.min(TARGET_MS, TIMEOUT_SHARE * timeoutMs);
+    if (delayMs >= PIPELINE_FACTOR * this.#baseMs && this.#size / this.#bestPerMs >= timeoutMs / 2) return true;
+    const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(TARGET_MS, TIMEOUT_SHARE * timeoutMs));
+    return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
   /** How long the log should be for a caller with this much time left. */
-  #wantedMs(leftMs: number): number {
+  #wantedMs(leftMs: number, isOverloaded: boolean): number {
     // The rest of the base delay was the work on the entries themselves, which larger batches do not save.
     const perBatchMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
-    const busyMs = Math.max(PIPELINE_FACTOR * this.#baseMs, BATCHING_FACTOR * perBatchMs);
-    return Math.max(busyMs, Math.min(TARGET_MS, TIMEOUT_SHARE * leftMs));
+    // Under overload, a margin against wasted work is worth more than the last bit of throughput.
+    const batchingMs = Math.min(BATCHING_FACTOR * perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
+    return Math.max(PIPELINE_FACTOR * this.#baseMs, batchingMs, Math.min(TARGET_MS, TIMEOUT_SHARE * leftMs));
   }
 
   /** The pauses between probes double while the log makes no progress. */
@@ -153,8 +174,12 @@ export class LogWindow {
     return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
   }
 
-  #measure({ ahead, enteredMs, beganMs }: Batch, nowMs: TimeMs): void {
+  #measure({ ahead, enteredMs, beganMs }: Batch, doneSize: number, nowMs: TimeMs): void {
     const delayMs = nowMs - enteredMs;
+    const busyMs = nowMs - this.#progressMs;
+    const kept = MEAN_MS / (MEAN_MS + busyMs);
+    this.#meanSize = kept * this.#meanSize + doneSize;
+    this.#meanMs = kept * this.#meanMs + busyMs;
     this.#progressMs = nowMs;
     this.#urgentMs = Number.POSITIVE_INFINITY;
     this.#measuredSize = ahead;
