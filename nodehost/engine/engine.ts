@@ -164,7 +164,8 @@ export class Engine {
     this.#applying = new ApplyWatch(this.#ports, this.#replicas);
     this.#abandoned = new AbandonedMachines(env);
     this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
-    this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs() });
+    const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
+    this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs(), isHoldingBack });
   }
 
   /** Starts the host's periodic tick. */

@@ -13,10 +13,18 @@ const HANG_FACTOR = 20;
 /** The number of leaderships that are transferred on trial during the first slow append. */
 const FIRST_TRIALS = 16;
 
+/**
+ * While commands are held back, the disk counts as slow once a peer has been ahead by `share` of the pending entries at
+ * every tick for `afterMs`. Each check visits all replicas, so the next attempt waits for `pauseMs` if no peer is.
+ */
+const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
+
 export interface SlowDiskPorts {
   readonly rttMs: number;
   readonly logger: Logger;
   readonly appendAgeMs: () => number;
+  /** True while commands wait in front of the log. That keeps appends short, however slow the disk is. */
+  readonly isHoldingBack?: () => boolean;
 }
 
 /** The part of a replica that the reaction to a slow disk needs. */
@@ -65,6 +73,10 @@ export class SlowDisk {
    */
   #faster: ReadonlySet<Target> | undefined;
 
+  /** The hosts that have been far ahead at every tick since `sinceMs`, while commands were held back. */
+  #outrun: { readonly sinceMs: TimeMs; readonly hosts: ReadonlySet<Target> } | undefined;
+  #nextBacklogCheckMs: TimeMs = 0;
+
   constructor(ports: SlowDiskPorts) {
     this.#ports = ports;
   }
@@ -75,8 +87,11 @@ export class SlowDisk {
   }
 
   /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
-  check<R extends LedReplica>(replicas: Iterable<R>, nowMs: TimeMs): R[] {
-    const ageMs = this.#ports.appendAgeMs();
+  check<R extends LedReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
+    const isBacklogged = nowMs >= this.#nextBacklogCheckMs && this.#ports.isHoldingBack?.() === true;
+    const replicas = isBacklogged ? [...given] : given;
+    if (!isBacklogged) this.#outrun = undefined;
+    const ageMs = Math.max(this.#ports.appendAgeMs(), isBacklogged ? this.#backlogAgeMs(replicas, nowMs) : 0);
     if (ageMs === 0 || ageMs < nowMs - this.#checkedMs) this.#beginAppend(nowMs);
     this.#checkedMs = nowMs;
     this.#waitedMs = Math.min(ageMs, this.#waitedMs + this.#ports.rttMs);
@@ -99,6 +114,16 @@ export class SlowDisk {
       this.#lastTrialMs = nowMs;
       return true;
     });
+  }
+
+  /** A series of short appends that a peer outruns all the time counts as one long append. */
+  #backlogAgeMs(replicas: Iterable<LedReplica>, nowMs: TimeMs): number {
+    const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};
+    const hosts = new Set([...hostsAhead(replicas, BACKLOG.share)].filter((host) => before?.has(host) ?? true));
+    this.#outrun = hosts.size > 0 ? { sinceMs, hosts } : undefined;
+    if (hosts.size > 0) return nowMs - sinceMs - BACKLOG.afterMs;
+    this.#nextBacklogCheckMs = nowMs + BACKLOG.pauseMs;
+    return 0;
   }
 
   #beginAppend(nowMs: TimeMs): void {

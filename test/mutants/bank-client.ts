@@ -98,7 +98,7 @@ export const CLIENT: readonly Mutant[] = [
   {
     id: "admission-limits-a-log-without-a-queue",
     file: "nodehost/engine/common/log-window.ts",
-    find: "if (nowMs >= this.#limitsUntilMs) {",
+    find: "if (nowMs >= this.#limitsUntilMs && !isOverloaded) {",
     replace: "if (nowMs < this.#limitsFromMs) {",
     invariant: "a burst over slow flushes needs more round trips than its timeout allows (O1)",
     tests: ORACLE,

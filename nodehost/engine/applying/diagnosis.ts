@@ -102,8 +102,9 @@ export class Diagnosis {
     return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= delayMs && (voter.mayLead || !isLeader));
   }
 
-  #staysSlow({ delayMs, sinceLateMs, isBehind }: Symptoms): boolean {
-    if (delayMs < LATE_MS / 2 || (sinceLateMs > SLOW_FORGET_MS && !isBehind)) return false;
+  #staysSlow({ delayMs, sinceLateMs, isBehind, isHoldingBack }: Symptoms): boolean {
+    const isQuick = delayMs < LATE_MS / 2 || (sinceLateMs > SLOW_FORGET_MS && !isBehind);
+    if (isQuick && !isHoldingBack) return false;
     return this.#someVoter((voter) => (SLOW_FACTOR / 2) * voter.delayMs <= delayMs);
   }
 

@@ -32,6 +32,10 @@ export class WriteBudget {
     this.#source = source;
   }
 
+  get hasWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
   get bytes(): number {
     return this.#bytes;
   }

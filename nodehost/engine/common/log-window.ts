@@ -80,6 +80,11 @@ export class LogWindow {
     return this.#size + this.#reserved === 0;
   }
 
+  /** True if the last measured batch took long enough to matter to callers. */
+  get isSlow(): boolean {
+    return this.#measuredMs >= DELAY_MS_MIN / 4;
+  }
+
   /** True if nothing has left the log for much longer than a full log needs. */
   isStalled(nowMs: TimeMs): boolean {
     return nowMs - this.#progressMs > GROWTH_MAX * Math.max(TARGET_MS / 2, this.#measuredMs);
@@ -94,7 +99,10 @@ export class LogWindow {
       this.#limitsFromMs = nowMs;
     }
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
-    const allowedMs = Math.min(SAFE_SHARE * (urgentMs - nowMs), stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded));
+    const allowedMs = Math.min(
+      SAFE_SHARE * (urgentMs - nowMs),
+      stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded),
+    );
     const lastPerMs = this.#measuredSize / this.#measuredMs;
     const perMs = isOverloaded ? Math.min(lastPerMs, this.#meanSize / this.#meanMs) : lastPerMs;
     const limit = Math.min(stretch * GROWTH_MAX * this.#measuredSize, allowedMs * perMs);
