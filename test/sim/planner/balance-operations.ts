@@ -87,7 +87,10 @@ function setDraining({ world }: Scene, host: BalanceHost, draining: boolean): vo
 /** A hold also stops repairs and drains, and a target may first have to remove the data of a former replica. */
 function awaitEmpty({ world, checks }: Scene, host: BalanceHost, delayMs: number): void {
   const heldMs = Math.max(0, ...[...world.state.shards.values()].map(({ holdUntilMs }) => holdUntilMs - world.nowMs));
-  const isEmpty = (): boolean => !hasMembers(world, host) && world.state.placedCount(host.hostId) === 0;
+  // A lost voter leaves before its replacement is promoted. A second death in between would cost the shard its quorum.
+  const isRepairing = (): boolean => [...world.state.operations.values()].some(({ kind }) => kind === "replace");
+  const isEmpty = (): boolean =>
+    !hasMembers(world, host) && world.state.placedCount(host.hostId) === 0 && !isRepairing();
   checks.runUntil(
     isEmpty,
     heldMs + delayMs + world.config.timing.zombieHoldMs + checks.movesLimitMs,
