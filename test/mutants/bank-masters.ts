@@ -8,7 +8,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "  if (live < quorum) return",
     replace: "  if (live < quorum - 1) return",
     invariant: "a step leaves fewer live voters than a quorum (M1)",
-    tests: ["master/plan/rules.test.ts"],
+    tests: ["master/plan/rules.integration.test.ts"],
   },
   {
     id: "heap-not-asked",
@@ -40,7 +40,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (neededBytes <= this.#roomBytes) return;",
     replace: "if (neededBytes >= 0) return;",
     invariant: "a host takes a copy until it refuses writes",
-    tests: ["master/plan/placement/receiver.test.ts"],
+    tests: ["master/plan/placement/receiver.integration.test.ts"],
   },
   {
     id: "busy-host-not-awaited",
@@ -80,7 +80,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (member === undefined || !member.live) return",
     replace: "if (member === undefined) return",
     invariant: "a lagging member is promoted (M4)",
-    tests: ["master/plan/rules.test.ts"],
+    tests: ["master/plan/rules.integration.test.ts"],
   },
   {
     id: "guard-counts-new-witness",
@@ -88,7 +88,7 @@ export const MASTERS: readonly Mutant[] = [
     find: 'if (step.kind === "addWitness") voters += 1;',
     replace: 'if (step.kind === "addWitness") live += 1;',
     invariant: "a witness that does not run yet counts as live (M1)",
-    tests: ["master/plan/rules.test.ts"],
+    tests: ["master/plan/rules.integration.test.ts"],
   },
   {
     id: "removed-before-promoted",
@@ -104,7 +104,7 @@ export const MASTERS: readonly Mutant[] = [
     find: '  if (leader === undefined) return "noLeader";\n',
     replace: "  if (leader === undefined) return undefined;\n",
     invariant: "a replica is cleaned up without its leader's statement that it is no member",
-    tests: ["master/plan/rules.test.ts"],
+    tests: ["master/plan/rules.integration.test.ts"],
   },
   {
     id: "zombie-without-hold",
@@ -120,7 +120,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "  if (startedOn !== undefined && startedOn !== dataSetId) return false;\n",
     replace: "",
     invariant: "a replica starts under its old id on another data set (M3)",
-    tests: ["master/plan/rules.test.ts"],
+    tests: ["master/plan/rules.integration.test.ts"],
   },
   {
     id: "half-gone-is-repaired",
