@@ -41,7 +41,10 @@ const unknown = (text: string, tryText: string): CodeFacts => ({
 /** All error codes. docs/reference/errors.md is generated from this table. */
 export const ERROR_CODES = {
   DL_ERR_INVALID_ARGUMENT: rejected("an argument is not valid", "correct the argument named in the message"),
-  DL_ERR_INVALID_CONFIG: rejected("a configuration value is not valid", "correct the key named in the message"),
+  DL_ERR_INVALID_CONFIG: rejected(
+    "a configuration value is not valid",
+    "correct the key or the line that the message names",
+  ),
   DL_ERR_INVALID_ADDRESS: rejected(
     "an address cannot be used",
     "use host:port; a listen address must belong to this machine",
@@ -159,8 +162,8 @@ export const ERROR_CODES = {
     "use a new id or key for each command, and repeat a command only with the same arguments",
   ),
   DL_ERR_APP_INVALID: rejected(
-    "the app module does not have the required form",
-    "make sure that the module loads, and exports objects made by defineObject, or app: { name, kind, create }",
+    "the application cannot be used",
+    "correct what the message names; a module must load, and export objects made by defineObject, or app: { name, kind, create }",
   ),
   DL_ERR_DIRECTORY_LOCKED: rejected("another process uses this directory", "stop it, or use another directory"),
   DL_ERR_DEPLOYMENT_MISMATCH: rejected(

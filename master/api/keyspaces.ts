@@ -272,7 +272,7 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
   const { ranges } = keyspaceOf(leading, name);
   const shardIds = ranges.flatMap(({ shardId }) => (shardId === 0 ? [] : [shardId]));
   shardIds.push(...retiredShardsOf(leading.view.db, name));
-  const fate = deletesShards ? "are deleted with all objects" : "stay as ordinary shards";
+  const fate = deletesShards ? "are deleted with all their data" : "stay as ordinary shards";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
   plan.push(...defaultAfterDeletion(leading.view.db, name));
   if (dryRun) return { deleted: false, plan };

@@ -1,7 +1,9 @@
 /** A host without `deploymentId` joins the deployment of its masters. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
@@ -34,6 +36,19 @@ test("a new host learns its deployment from masters that have no leader yet", as
   const master = await deployment.openMaster(1);
   const host = await open(t, { nats: deployment.broker.createBus("newcomer") });
   assert.equal(host.identity.deploymentId, master.options.deploymentId);
+});
+
+test("a program that only opens a host is warned if NATS cannot be reached, and keeps running", async () => {
+  const master = { nats: "nats://127.0.0.1:1" };
+  const options = { dataDir: join(await tempDir(), "data"), raftAddress: "127.0.0.1:0", master };
+  const program = `
+    import { NodeHost } from "${new URL("../index.js", import.meta.url)}";
+    const host = await NodeHost.open(${JSON.stringify(options)});
+    console.log(host.identity.deploymentId);
+    await host.close();`;
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program]);
+  assert.equal(stdout.trim(), "1");
+  assert.match(stderr, /no master has named the deployment.*\(.+\)/);
 });
 
 function clientOf(getDeploymentId: () => Promise<number>): IMasterClient {

@@ -30,6 +30,8 @@ export async function findDeployment(
   const masters = connectMasters(link, options);
   const client = masters.createAsker(hostToBe(hostId));
   const endMs = env.now() + TIMEOUT_MS;
+  // While NATS cannot be reached, nothing else keeps the process alive: the timers of an Env do not, and no port is open yet.
+  const keepAlive = masters.url === "" ? undefined : setInterval(() => {}, TIMEOUT_MS);
   try {
     for (;;) {
       try {
@@ -46,7 +48,7 @@ export async function findDeployment(
     }
   } finally {
     await client.stop().catch(() => {});
-    await masters.close();
+    await masters.close().finally(() => clearInterval(keepAlive));
   }
 }
 

@@ -2,7 +2,9 @@
 import type { Logger } from "../../shared/env/env.js";
 import { isUnread } from "../../shared/env/fallback-logger.js";
 
+/** A warning of the process has no fields, so it gets the cause `why` as part of its text. */
 export function warn(logger: Logger | undefined, fields: object, text: string): void {
-  if (logger === undefined || isUnread(logger)) process.emitWarning(text, "DrumlineWarning");
+  const cause = "why" in fields ? ` (${fields.why}; pass a logger for details)` : "";
+  if (logger === undefined || isUnread(logger)) process.emitWarning(text + cause, "DrumlineWarning");
   else logger.warn(fields, text);
 }

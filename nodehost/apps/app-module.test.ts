@@ -35,6 +35,14 @@ test("a valid module's app creates machines, with its own `this` and arguments",
   assert.equal(typeof (await appFromModule({ app: concurrent }, "c.js").create(1, 1, AT)).lookup, "function");
 });
 
+test("a misspelt callback causes a warning", (t) => {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  const app = { name: "x", kind: "memory", create: machine, whileLeading() {}, onHostStart() {}, online: true };
+  appFromModule({ app }, "x.js");
+  assert.equal(mock.callCount(), 1);
+  assert.match(String(mock.calls[0]?.arguments[0]), /x\.js: app\.whileLeading is never called .* whileLeader/);
+});
+
 test("an invalid module is refused with the missing or wrong part", () => {
   const good = { name: "x", kind: "memory", create: () => machine() };
   const cases: [unknown, RegExp][] = [

@@ -6,6 +6,7 @@ import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { type App, missingMethods } from "../rsm/index.js";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+const CALLBACKS = ["whileLeader", "onHostStart"];
 /**
  * Returns the app that the module exports as `app`. DL_ERR_APP_INVALID names what is missing. Machines of the returned
  * app are checked when they are created.
@@ -29,9 +30,14 @@ export function appFromModule(namespace: unknown, file: string): App {
   return { ...checkedApp(app, file), ...callbacksOf(app, file) };
 }
 
-/** The optional functions of the app, bound to it. */
+/** The optional functions of the app, bound to it. Warns of a name that looks like a misspelling of one. */
 function callbacksOf(app: App, file: string): object {
-  const callbacks = ["whileLeader", "onHostStart"].flatMap((name) => {
+  for (const name of Object.keys(app)) {
+    if (!/^(on|while)[A-Z]/.test(name) || CALLBACKS.includes(name)) continue;
+    const text = `${file}: app.${name} is never called by the host, which knows ${CALLBACKS.join(" and ")}`;
+    process.emitWarning(text, "DrumlineWarning");
+  }
+  const callbacks = CALLBACKS.flatMap((name) => {
     const callback = fieldOf(app, name);
     if (callback === undefined) return [];
     if (typeof callback !== "function")

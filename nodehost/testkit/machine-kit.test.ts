@@ -136,6 +136,7 @@ test("reports the values that a host refuses", async () => {
   await found(altered({ update: () => ({ value: 1n }) }), /^results: a result's value is the bigint 1n/);
   await found(altered({ update: () => undefined }), /^results: update returned undefined as a result/);
   await found(altered({ getHash: () => 7 }), /^results: getHash returned 7, expected a string/);
+  await found(altered({ getHash: () => 7n }), /^results: getHash returned the bigint 7n, expected a string$/);
   await found(
     altered({ saveSnapshot: (sink: SnapshotSink) => sink.write({} as Uint8Array) }),
     /^snapshot: .*expected bytes/,
@@ -187,6 +188,11 @@ test("names a method that a machine lacks, and a kind that does not exist", asyn
   assert.deepEqual(await checkStateMachine(batchOnly, COMMANDS), []);
   const app = { ...memory(() => new LogMachine()), kind: "disk" } as unknown as App;
   await found(app, /^determinism: app "log" has kind disk, expected one of memory, concurrent, onDisk$/);
+});
+
+test("names a wrong kind first, if it makes update fail", async () => {
+  const app = { ...memory(() => new LogMachine()), kind: "concurrent" } as unknown as App;
+  await found(app, /^results: a state machine of kind "concurrent" needs .* those of kind "memory"\n/);
 });
 
 test("finds results that depend on what another machine of the process did", async () => {

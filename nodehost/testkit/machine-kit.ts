@@ -95,6 +95,8 @@ class Check {
   readonly #commands: readonly Uint8Array[];
   readonly #disk: KitDisk;
   #hasWarned = false;
+  /** How the methods of the machine differ from those of its kind. */
+  #kindMismatch: string | undefined;
 
   constructor(app: App, commands: readonly Uint8Array[], disk: KitDisk) {
     this.#app = app;
@@ -107,15 +109,21 @@ class Check {
     const reference = await this.#replica("determinism", 1);
     if (reference === undefined) return;
     const emptyHash = await reference.hash();
-    const invalidHash = hashProblem(emptyHash);
-    if (invalidHash !== undefined) this.#report("results", invalidHash);
     const firstResults = await reference.apply(0, half, 1);
     const middle = await this.#moment(reference, half);
     const results = [...firstResults, ...(await reference.apply(half, this.#commands.length, 1))];
+    // A wrong kind is the likely cause of the failure, because `update` then gets other arguments than it expects.
+    if (reference.hasFailed && this.#kindMismatch !== undefined)
+      this.problems.unshift({ check: "results", message: this.#kindMismatch });
     for (const problem of reference.found) this.#report("results", problem);
     // A host stops the replica at this point. Further checks would only report consequences.
     if (reference.hasFailed) return await reference.close();
     const end = await this.#moment(reference, this.#commands.length);
+    const invalidHash = hashProblem(emptyHash) ?? hashProblem(middle.hash) ?? hashProblem(end.hash);
+    if (invalidHash !== undefined) {
+      this.#report("results", invalidHash);
+      return await reference.close();
+    }
     const run = { results, hash: end.hash };
     this.#warnIfHashIsConstant([emptyHash, middle.hash, end.hash]);
     await this.#checkSecondReplica(run, emptyHash);
@@ -280,6 +288,7 @@ class Check {
     if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
     this.#hasWarned = true;
+    this.#kindMismatch = warning;
     return new MachineDriver(made, this.#commands, replicaId);
   }
 

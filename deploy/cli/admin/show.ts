@@ -81,7 +81,9 @@ function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][numbe
   const { name, shards, shardsReported, objects, problems } = keyspace;
   const gap =
     shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${counted(shards, "shard")}` : "";
-  output.line(`objects    ${objects} in keyspace ${name}${gap}`);
+  // The shards of a custom state machine report no objects, and "0 objects" would read like a loss of data.
+  if (shardsReported === 0) output.line(`keyspace   ${name} has ${counted(shards, "shard")}; no figures on objects`);
+  else output.line(`objects    ${objects} in keyspace ${name}${gap}`);
   for (const problem of problems) output.line(`           ${output.paint("yellow", escaped(problem))}`);
   if (problems.length > 0)
     output.line(`           see: drumline object errors ${name}, drumline object status ${name}`);

@@ -94,7 +94,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
   keyspace
     .command("delete <name>")
     .description("delete a keyspace; without --shards, its shards and their objects stay")
-    .option("--shards", "also delete its shards with all objects, permanently")
+    .option("--shards", "also delete its shards with all their data, permanently")
     .option("--reason <text>", "reason, which is recorded and shown to other operators")
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")

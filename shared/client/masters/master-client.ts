@@ -467,7 +467,7 @@ export class MasterClient {
   async deleteKeyspace(
     name: string,
     options?: OrderOptions & {
-      /** Also deletes the shards with all objects, permanently. Default false. */
+      /** Also deletes the shards with all their data, permanently. Default false. */
       readonly deleteShards?: boolean;
     },
   ): Promise<boolean> {
