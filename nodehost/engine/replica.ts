@@ -722,7 +722,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.applyDelay?.onApplied(applied, this.#ports.env.now);
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
-    if (this.#requests?.measureWindow() === true) this.#ports.capacity.writes.wakeOne(this);
+    const { capacity, wal } = this.#ports;
+    if (this.#requests?.measureWindow(wal.window.baseMs) === true) capacity.writes.wakeOne(this);
     this.#requests?.reads.release(applied);
     if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);

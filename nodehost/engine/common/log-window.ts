@@ -80,6 +80,11 @@ export class LogWindow {
     return this.#size + this.#reserved === 0;
   }
 
+  /** The delay of an entry without a queue, or 0 before the first measurement. */
+  get baseMs(): number {
+    return Number.isFinite(this.#baseMs) ? this.#baseMs : 0;
+  }
+
   /** True if the last measured batch took long enough to matter to callers. */
   get isSlow(): boolean {
     return this.#measuredMs >= DELAY_MS_MIN / 4;
@@ -136,8 +141,11 @@ export class LogWindow {
     this.#batches.push({ position, size, ahead: this.#size, enteredMs: nowMs, beganMs: this.#progressMs });
   }
 
-  /** The batches up to `position` are done. Returns true if commands that had to wait should ask again. */
-  leave(position: number, now: () => TimeMs): boolean {
+  /**
+   * The batches up to `position` are done. `flushMs` is the base delay of the host's log, if entries have to pass it on
+   * their way. Returns true if commands that had to wait should ask again.
+   */
+  leave(position: number, now: () => TimeMs, flushMs = 0): boolean {
     const batches = this.#batches;
     const sizeBefore = this.#size;
     let last: Batch | undefined;
@@ -146,7 +154,7 @@ export class LogWindow {
       last = batches.shift();
     }
     if (last === undefined) return false;
-    this.#measure(last, sizeBefore - this.#size, now());
+    this.#measure(last, sizeBefore - this.#size, now(), flushMs);
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;
     return hasRefused;
@@ -182,7 +190,7 @@ export class LogWindow {
     return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
   }
 
-  #measure({ ahead, enteredMs, beganMs }: Batch, doneSize: number, nowMs: TimeMs): void {
+  #measure({ ahead, enteredMs, beganMs }: Batch, doneSize: number, nowMs: TimeMs, flushMs: number): void {
     const delayMs = nowMs - enteredMs;
     const busyMs = nowMs - this.#progressMs;
     const kept = MEAN_MS / (MEAN_MS + busyMs);
@@ -193,10 +201,12 @@ export class LogWindow {
     this.#measuredSize = ahead;
     this.#measuredMs = Math.max(1, nowMs - beganMs);
     const perMs = ahead / this.#measuredMs;
-    const hasBaseRisen = THROUGHPUT_DROP * perMs < this.#bestPerMs;
+    const hasThroughputDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
+    // If the load rises while flushes become slow, the throughput does not drop. The host's log still shows the change.
+    const hasBaseRisen = hasThroughputDropped || QUEUE_FACTOR * this.#baseMs < Math.min(flushMs, delayMs);
     if (hasBaseRisen || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
     if (hasBaseRisen || delayMs < this.#baseMs) {
-      this.#baseMs = delayMs;
+      this.#baseMs = hasBaseRisen && !hasThroughputDropped ? Math.min(delayMs, 2 * flushMs) : delayMs;
       this.#baseSize = ahead;
     }
     // The limit began because this batch was slow, and now that turns out to be the new base delay.

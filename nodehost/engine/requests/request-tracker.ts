@@ -352,8 +352,8 @@ export class RequestTracker implements RequestCounts {
   }
 
   /** Called after entries were applied. See `LogWindow.leave`. */
-  measureWindow(): boolean {
-    return this.window.leave(this.#lastApplied, this.#ports.env.now);
+  measureWindow(flushMs: number): boolean {
+    return this.window.leave(this.#lastApplied, this.#ports.env.now, flushMs);
   }
 
   committed(blocks: readonly EntryBlock[]): void {
