@@ -5,6 +5,7 @@
  * Invariant: the id of a directory that has had a replica never changes.
  */
 import { type Env, pause } from "../../shared/env/env.js";
+import { sleep } from "../../shared/env/plain-env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { type HostId, isSafeUint } from "../../shared/types/ids.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
@@ -31,7 +32,8 @@ export async function findDeployment(
   const client = masters.createAsker(hostToBe(hostId));
   const endMs = env.now() + TIMEOUT_MS;
   // While NATS cannot be reached, nothing else keeps the process alive: the timers of an Env do not, and no port is open yet.
-  const keepAlive = masters.url === "" ? undefined : setInterval(() => {}, TIMEOUT_MS);
+  const keepAlive = new AbortController();
+  if (masters.url !== "") void sleep(2 * TIMEOUT_MS, keepAlive.signal);
   try {
     for (;;) {
       try {
@@ -48,7 +50,7 @@ export async function findDeployment(
     }
   } finally {
     await client.stop().catch(() => {});
-    await masters.close().finally(() => clearInterval(keepAlive));
+    await masters.close().finally(() => keepAlive.abort());
   }
 }
 
