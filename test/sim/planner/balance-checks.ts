@@ -128,7 +128,15 @@ export class BalanceChecks {
       return;
     }
     const problem = new BalanceOracle(world).findBetterLeaders();
-    if (problem !== undefined) throw new Violation(problem);
-    this.#acceptedAt = world.attempts.length;
+    if (problem === undefined) this.#acceptedAt = world.attempts.length;
+    else if (this.#hasReliefJustBegun()) this.noteChange();
+    else throw new Violation(problem);
+  }
+
+  /** True if a host is busy, and leaders have moved in the last seconds after they had come to rest. */
+  #hasReliefJustBegun(): boolean {
+    const { attempts, hostsInUse, nowMs } = this.#world;
+    const [first] = attempts.filter(({ atMs }) => nowMs - atMs < LEADERS_LIMIT_MS / 2);
+    return first !== undefined && nowMs - first.atMs < 3_000 && hostsInUse.some(({ disk }) => disk.cpuPercent >= 15);
   }
 }

@@ -128,6 +128,14 @@ export class BalanceWorld extends World {
     return result;
   }
 
+  /** Like a real host, it calls a peer silent only if it hears none of that peer's replicas. */
+  override reportOf(host: WorldHost): ReturnType<World["reportOf"]> {
+    const report = super.reportOf(host);
+    const isHeard = (peer: WorldHost | undefined): boolean =>
+      peer?.up === true && [...this.replicasOn(peer)].some(({ running }) => running);
+    return { ...report, silentPeers: report.silentPeers.filter(({ target }) => !isHeard(this.hosts.get(target))) };
+  }
+
   protected override isReportDue(host: WorldHost): boolean {
     if (!(host instanceof BalanceHost)) return true;
     const isDue = host.stopping || this.nowMs - host.reportedMs >= this.config.timing.reportIntervalMs;
