@@ -228,7 +228,9 @@ export const OPERATIONS = {
     const { world, checks } = scene;
     checks.settle();
     const { hostId } = pick(scene, healthyHosts(world).length > 0 ? healthyHosts(world) : world.hostsInUse);
-    const shards = world.livingShards().filter(({ spec }) => spec.placement.length === 0);
+    // The masters refuse `shard lead` for a shard that is held.
+    const isHeld = (shardId: number): boolean => (world.state.shards.get(shardId)?.holdUntilMs ?? 0) > world.nowMs;
+    const shards = world.livingShards().filter(({ shardId, spec }) => spec.placement.length === 0 && !isHeld(shardId));
     const chosen = shards.slice(0, 6).flatMap(({ shardId, shard }) => {
       const [replicaId] = [...shard.membership.voters].find(([, at]) => at === hostId) ?? [];
       return replicaId === undefined ? [] : [{ shardId, shard, replicaId }];
