@@ -24,7 +24,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (!fits(account, mark, need, account)) lack =",
     replace: "if (!fits(account, mark, need, UNKNOWN_NEED)) lack =",
     invariant: "copies that run at the same time count on the same room (M15)",
-    tests: ["master/plan/placement/capacity.test.ts"],
+    tests: ["master/plan/placement/capacity.integration.test.ts"],
   },
   {
     id: "peak-not-counted",
@@ -32,7 +32,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "others.peakBytes + need.peakBytes",
     replace: "others.restBytes + need.restBytes",
     invariant: "a copy fits when it is done, but fills the disk on the way (M15)",
-    tests: ["master/plan/placement/capacity.test.ts"],
+    tests: ["master/plan/placement/capacity.integration.test.ts"],
   },
   {
     id: "copy-fills-receiver",
@@ -48,7 +48,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);",
     replace: "return request.waitsForBetterSpread === true;",
     invariant: "a repair puts two voters into one zone, because the better host is busy (M16)",
-    tests: ["master/plan/placement/spread.test.ts"],
+    tests: ["master/plan/placement/spread.integration.test.ts"],
   },
   {
     id: "relief-gives-up-spread",
@@ -56,7 +56,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "spreadCost(ctx, about, oldMember.hostId)) <= 0;",
     replace: "spreadCost(ctx, about, to.hostId)) <= 0;",
     invariant: "a replica leaves a full host for the zone of another voter",
-    tests: ["master/plan/placement/capacity.test.ts"],
+    tests: ["master/plan/placement/capacity.integration.test.ts"],
   },
   {
     id: "full-host-looks-quiet",
@@ -64,7 +64,7 @@ export const MASTERS: readonly Mutant[] = [
     find: " || ctx.fullHosts.has(hostId)",
     replace: "",
     invariant: "status does not name a shard that refuses writes (M17)",
-    tests: ["master/plan/placement/capacity.test.ts"],
+    tests: ["master/plan/placement/capacity.integration.test.ts"],
   },
   {
     id: "silent-voter-removed-alone",
