@@ -1,6 +1,7 @@
 /**
- * The functions of `drumline/objects` that load their large implementations on demand. A module that only defines
- * objects loads none of that code, and a client loads no host code. So this file imports almost nothing but types.
+ * The functions of `drumline/objects` that need much code. `connect` loads it on demand, and the others get it from the
+ * host. A module that only defines objects loads none of that code, and a client loads no host code. So this file imports
+ * almost nothing but types.
  */
 import type { HttpServer } from "../shared/access/index.js";
 import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";

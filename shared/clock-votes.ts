@@ -17,7 +17,7 @@ export interface ClockVote {
 /** The range in which the median must lie, whatever the clocks of the machines that have not reported show. */
 export interface ClockRange {
   readonly machines: number;
-  /** The latest time that a majority of the machines have reached. -Infinity until a majority has reported. */
+  /** The latest time that a majority of the machines have reached. -Infinity unless the offsets of a majority are known. */
   readonly fromMs: number;
   /** Equal to `fromMs` if all machines have reported. Can be Infinity. */
   readonly toMs: number;

@@ -68,7 +68,10 @@ function nextOf(expression: string, afterMs: number): number {
   }
 }
 
-/** The instants at which this local minute begins. Daylight saving can make it occur twice, or not at all. */
+/**
+ * The instants at which this local minute begins. If daylight saving repeats it, the second one counts only if `isRepeated`.
+ * If daylight saving skips it, returns the instant of the change.
+ */
 function timesOf(reading: number, isRepeated: boolean): number[] {
   const byOffsetAt = (ms: number): number => reading - (readingAt(ms) - ms);
   const [before, after] = [byOffsetAt(reading - DAY_MS), byOffsetAt(reading + DAY_MS)];

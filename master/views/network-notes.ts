@@ -8,7 +8,7 @@ import type { HostView } from "../detect/index.js";
 const TICKS_MAX = 2.1;
 const ROUNDING_MS = 50;
 
-/** Hosts do not report their `rttMs`, so the master assumes that they have its own. */
+/** Hosts do not report their `rttMs`, so the master assumes that they use the same value as it does. */
 export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" | "roundTrips">>, rttMs = 50): string[] {
   let longest = { ms: 0, from: "", to: "" };
   for (const { hostId: from, fresh, roundTrips = [] } of hosts) {

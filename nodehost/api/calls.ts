@@ -47,7 +47,7 @@ import type { Session } from "./session.js";
 import { typedError } from "./waiting.js";
 
 const NOTHING = new Uint8Array(0);
-/** Time in which the host of a first witness must answer. */
+/** Before a shard gets its first witness, the host of that witness must answer a probe within this time. */
 const PROBE_MS = 5_000;
 
 export interface ChangeStep {

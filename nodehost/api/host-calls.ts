@@ -1,6 +1,6 @@
 /**
- * The calls of an open NodeHost. It keeps no state of shards itself: each call goes to the engine, the log or another
- * part. The services of a host depend on this class, and NodeHost on them.
+ * Implements the methods of an open NodeHost by delegating to the engine, the log and other components. This class holds
+ * no state of shards. NodeHost depends on the host's services, which depend on this class.
  */
 
 import type { MetricFamily } from "../../shared/env/env.js";
@@ -61,7 +61,7 @@ import { type NodeHostOptions, timeoutOf } from "./options.js";
 import type { Parts } from "./parts.js";
 import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
-import { type ChildrenOrder, type SplitObjects, storeChildren } from "./split-children.js";
+import { type CreateChildrenRequest, type SplitObjects, storeChildren } from "./split-children.js";
 import {
   appMachine,
   checkStart,
@@ -769,7 +769,7 @@ export abstract class HostCalls {
   }
 
   /** Stores the replicas of the shards that a split makes, without starting them. @internal */
-  storeChildren(objects: SplitObjects, order: ChildrenOrder): Promise<void> {
+  storeChildren(objects: SplitObjects, order: CreateChildrenRequest): Promise<void> {
     return storeChildren(this.parts, objects, order);
   }
 

@@ -27,7 +27,7 @@ export interface SplitObjects {
   childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
 }
 
-export interface ChildrenOrder {
+export interface CreateChildrenRequest {
   readonly parentShardId: ShardId;
   readonly splitId: number;
   readonly settings: ReplicaSettings;
@@ -36,7 +36,7 @@ export interface ChildrenOrder {
 
 interface Birth {
   readonly parts: Parts;
-  readonly order: ChildrenOrder;
+  readonly order: CreateChildrenRequest;
   readonly parent: BootstrapRecord;
   readonly index: Index;
 }
@@ -46,7 +46,7 @@ const FIRST_TERM = 1;
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
 /** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
-export async function storeChildren(parts: Parts, objects: SplitObjects, order: ChildrenOrder): Promise<void> {
+export async function storeChildren(parts: Parts, objects: SplitObjects, order: CreateChildrenRequest): Promise<void> {
   const { parentShardId: shardId, splitId, children } = order;
   const { engine, logDb, env } = parts;
   const [replica, split] = [engine.replica(shardId), objects.splitOf(shardId)];

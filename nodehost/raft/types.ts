@@ -246,8 +246,10 @@ export interface Output {
 }
 
 /**
- * State of the host of another member. watching: heard from within an election timeout, and it
- * monitors this host on behalf of quiesced shards. heard: it is alive, but does not monitor this host.
+ * The liveness of another member's host:
+ * - `watching`: it has responded during the last election timeout, and monitors this host for the quiesced shards.
+ * - `heard`: it has responded, but does not monitor this host.
+ * - `silent`: it has not responded.
  */
 export type MemberHost = "watching" | "heard" | "silent";
 

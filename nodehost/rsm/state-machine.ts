@@ -205,8 +205,8 @@ export interface OnDiskStateMachine {
   /** True from a start after a crash, until its `CHECK_DATA` has passed. @internal */
   readonly awaitsDataCheck?: boolean;
   /**
-   * Called after `open`, for a machine that is also read without `lookup`. It calls `report` with the error of each
-   * read that finds damaged data, and throws the returned error instead. @internal
+   * Called after `open` on a state machine that has other ways of reading than `lookup`. If such a read finds damaged
+   * data, the state machine must pass the error to `report`, and throw the error that `report` returns. @internal
    */
   reportDamageTo?(report: (error: OpError) => OpError): void;
 }

@@ -157,7 +157,7 @@ export class Guard {
     }
   }
 
-  /** Returns a server that follows the certificate files. Each of its requests must pass `admit`. @internal */
+  /** Returns a server that reloads its certificates when the files change. Each of its requests must pass `admit`. @internal */
   httpsServer(): HttpsServer {
     const server = createServer({ ...this.#material.pem, requestCert: true, rejectUnauthorized: false });
     this.#unfollow.push(this.#certificates.follow(({ pem }) => server.setSecureContext(pem)));

@@ -658,12 +658,12 @@ export const OPERATIONS = {
     level: 8,
     parse: fields((given) => ({ ...importIdOf(given), progress: progressOf(given["progress"]) })),
   }),
-  /** Lists the objects that imports hold. An empty page is the last. */
+  /** Lists the objects whose timers an import has suspended. An empty page ends the list. */
   heldObjects: operation<After<ObjectName>, readonly ObjectName[]>({
     role: "admin",
     parse: fields(({ after }) => ({ after: isPlain(after) ? objectNameOf(after) : undefined })),
   }),
-  /** Resolves to those of the objects that are still held, because one step releases only so many timers. */
+  /** Resumes the timers that an import has suspended. It returns the objects with too many timers for one call. */
   releaseObjects: operation<{ readonly objects: readonly ObjectName[] }, readonly ObjectName[]>({
     role: "admin",
     level: 8,

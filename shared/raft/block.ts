@@ -370,8 +370,8 @@ export class EntryCursor {
 }
 
 /**
- * Returns a constructor of plain objects, which is what state machines must get. The caller sets all fields. An object
- * literal is not used, because V8 may decide to allocate all objects of a literal in the old generation, which nearly
+ * Returns a constructor of plain objects, as state machines get them. The caller sets all fields. A literal with
+ * fields is not used, because V8 may decide to allocate all objects of that literal in the old generation, which nearly
  * doubles the memory of a busy host. An empty literal has inline space for only four fields, whereas V8 learns how many
  * fields a constructor's objects need.
  */

@@ -26,7 +26,7 @@ export function namesOf(hosts: readonly NamedHost[]): HostNames {
  * For use in sentences: replaces the ids of hosts that have a unique name. Other ids stay complete. For example, a host
  * may share its name with the host that it has replaced.
  */
-export function uniqueNamesOf(hosts: readonly NamedHost[]): HostNames {
+export function createHostIdReplacer(hosts: readonly NamedHost[]): HostNames {
   const counts = new Map<string | undefined, number>();
   for (const { labels } of hosts) counts.set(labels?.["name"], (counts.get(labels?.["name"]) ?? 0) + 1);
   const unique = hosts.filter(({ labels }) => counts.get(labels?.["name"]) === 1);
@@ -40,7 +40,7 @@ export function useNames(output: Output, admin: MasterClient): void {
   output.learnNames = async (answer) => {
     if (isKnown || JSON.stringify(answer).search(HOST_ID) < 0) return;
     isKnown = true;
-    output.named = uniqueNamesOf(await admin.hosts().catch(() => []));
+    output.named = createHostIdReplacer(await admin.hosts().catch(() => []));
   };
 }
 

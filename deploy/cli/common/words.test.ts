@@ -9,7 +9,7 @@ import { membersFlag } from "../admin/data.js";
 import { givenValue, runKv, valueFields } from "../admin/kv.js";
 import { listShards } from "../admin/shard.js";
 import { showOperations } from "../admin/show.js";
-import { namesOf, uniqueNamesOf } from "./host-names.js";
+import { createHostIdReplacer, namesOf } from "./host-names.js";
 import { Output } from "./output.js";
 import { durationOf, hostIdsOf, idOf } from "./words.js";
 
@@ -101,8 +101,8 @@ test("tables show hosts by name, or by the beginning of their id", () => {
 
 test("sentences keep the id of a host without a name, and of hosts that share one", () => {
   const web = { hostId: A, labels: { name: "web-1" } };
-  assert.equal(uniqueNamesOf([web, { hostId: B }])(`${A} and ${B}`), `web-1 and ${B}`);
-  assert.equal(uniqueNamesOf([web, { ...web, hostId: B }])(A), A);
+  assert.equal(createHostIdReplacer([web, { hostId: B }])(`${A} and ${B}`), `web-1 and ${B}`);
+  assert.equal(createHostIdReplacer([web, { ...web, hostId: B }])(A), A);
 });
 
 const silent = new Silent(false);

@@ -145,7 +145,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
         await masters.createKeyspace(KEYSPACE, { app, shards: SHARDS });
         break;
       } catch (error) {
-        // Kept data may have a keyspace that its user has changed or recreated.
+        // The data of an earlier run may already have this keyspace, which the user may have changed or recreated.
         if (isOpError(error) && error.code === "DL_ERR_KEYSPACE_EXISTS") break;
         if (stop.aborted || performance.now() > endMs) throw error;
       }

@@ -45,7 +45,7 @@ interface Order {
   readonly isDefault: boolean;
 }
 
-/** The properties of the existing certificate that a renewal replaces. */
+/** Properties that are read from the certificate that is being renewed. */
 type Existing = Pick<Order, "kind" | "more">;
 
 /** Overrides the standard message and hint of its error code, which are about replicas. */

@@ -24,7 +24,7 @@ type OpenEffect = Extract<Task, { kind: typeof TaskKind.Effect | typeof TaskKind
 /** Maximum number of tasks in one answer. An answer with large arguments has fewer. */
 const TASKS_MAX = 100;
 
-/** The stored state, not migrated, with its open work. */
+/** Returns an object's stored state, without migrating it, and its pending tasks. */
 export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["inspect"][0]): EncodedInspection {
   const { machine, shardId } = shard;
   const stored = machine.find(type, key);

@@ -144,7 +144,7 @@ export class HeapBudgets {
     });
   }
 
-  /** Counts the machine until `remove`. */
+  /** Includes the state machine's memory in the host's total, until `remove` is called. */
   add(machine: Holder): Budgets {
     this.#machines.add(machine);
     const budgets = {

@@ -32,9 +32,8 @@ export interface ImportRule {
   /** If set, the outcome's timers, alarm and expiry are held, and this many pages of timers follow. */
   readonly missingPages?: number | undefined;
   /**
-   * If set, the outcome applies only while `countTimers` returns this. A timer that only sends a message leaves the
-   * revision unchanged. Without this check, a correction that is applied just after that timer has fired would set it
-   * again.
+   * If set, the import is applied only if the object still has this many timers (`countTimers`). The revision is not
+   * enough: a timer that only sends a message fires without changing it, and the import would then set that timer again.
    */
   readonly timerCount?: number | undefined;
 }

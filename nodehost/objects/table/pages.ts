@@ -129,7 +129,7 @@ export class Pages {
     return this.#found;
   }
 
-  /** The page in which the name is or belongs; empty if there are no pages. */
+  /** The page that contains the name, or where it would be inserted; an empty string if there are no pages. */
   #pageOf(name: string): string {
     this.#endAppending();
     return this.#pages.floor(`${name}\u0001`) ?? "";

@@ -223,7 +223,7 @@ export class Expirer {
     this.#polled.set(object, waits);
   }
 
-  /** Call it before a slice runs, and `endSlice` after it. */
+  /** Marks the expiring objects whose overdue timers in `tasks` may start effects. Call `endSlice` after the tasks have run. */
   beginSlice(tasks: readonly Task[], now: number): void {
     const { machine } = this.#replica;
     for (const task of tasks) {
@@ -314,8 +314,8 @@ export class Expirer {
     const leftMs = this.#effects.leftMs(expiry.incarnation);
     const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
     const waits = unfinished.some((task) => hasTime || this.#effects.isInFirstAttempt(task));
-    // If the expiry is on time, or has waited long enough, it is applied in the same outcome as the results. Any work
-    // that their handlers start is then lost.
+    // While a late expiry can still wait, only the results of the effects are applied. Otherwise the results and the
+    // expiry are applied together, which discards any task that the handlers of the results start.
     if (results.length > 0 && (waits || hasTime)) return results;
     if (!waits) {
       for (const task of unfinished) if (!results.includes(task)) this.#warn(task);

@@ -214,7 +214,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     this.#takeCaller()?.reject(this.#attempt.explain?.(error) ?? error);
   }
 
-  /** Unlike a promise, a settler relies on being called once. */
+  /** Returns the caller's callbacks and clears them. Unlike those of a promise, they must not be called twice. */
   #takeCaller(): Settler<T> | undefined {
     const caller = this.#caller;
     this.#caller = undefined;

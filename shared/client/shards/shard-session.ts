@@ -28,7 +28,7 @@ export interface SessionProposal {
 }
 
 /**
- * A session on a shard. Each proposal is retried in the same series until it is answered, and is applied once.
+ * A session on a shard. Each proposal is retried with the same series id until it is answered, so it is applied once.
  * Proposals run one at a time; later ones wait.
  */
 export class ShardSession {
