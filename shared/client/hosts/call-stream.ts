@@ -73,7 +73,7 @@ export class OldHostError extends OpError {
 
 interface AbandonedCall {
   readonly isAnswered: boolean;
-  readonly isRejectedLate?: boolean;
+  readonly lateRejection?: OpError | undefined;
 }
 
 /** The timeout of a call that the host has not answered, not even with a timeout of its own. */
@@ -87,9 +87,9 @@ export class SilenceError extends OpError {
     this.#isResponsive = isResponsive;
   }
 
-  /** True once the host has answered that the call had no effect. */
-  get isRejectedLate(): boolean {
-    return this.#call.isRejectedLate === true;
+  /** Set once the host has answered that the call had no effect. */
+  get lateRejection(): OpError | undefined {
+    return this.#call.lateRejection;
   }
 
   /** True while the host responds although it has the call. Then only its replica makes no progress. */

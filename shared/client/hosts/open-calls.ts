@@ -103,8 +103,8 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   isSettled = false;
   isAnswered = false;
   isAbandoned = false;
-  /** The host has answered, after the client had given up, that the call had no effect. */
-  isRejectedLate = false;
+  /** The host's answer that the call had no effect, if it came after the client had given up. */
+  lateRejection: OpError | undefined = undefined;
   /** The host only passes the call to another host. */
   isForwarded = false;
   ahead = 0;
@@ -176,7 +176,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
 
   reject(error: unknown): void {
     if (this.#end()) this.settler.reject(error);
-    else this.isRejectedLate ||= this.isAnswered && isOpError(error) && error.outcome === "rejected";
+    else if (this.isAnswered && isOpError(error) && error.outcome === "rejected") this.lateRejection ??= error;
   }
 
   cancelWith(signal: AbortSignal): void {

@@ -435,8 +435,9 @@ function isUnreached(error: unknown): boolean {
 
 /** True if the caller learns more from the earlier of two errors. */
 function isMoreInformative(earlier: OpError, later: OpError): boolean {
-  // While the disk of a leader is full, its followers can only say that they do not lead.
-  if (earlier.code === "DL_ERR_DISK_FULL" && later.code === "DL_ERR_NOT_LEADER") return true;
+  // While a leader is overloaded or its disk is full, its followers can only say that they do not lead.
+  const isLeaderFull = earlier.code === "DL_ERR_DISK_FULL" || hasReason(earlier, "overloaded");
+  if (isLeaderFull && later.code === "DL_ERR_NOT_LEADER") return true;
   // A replica of the shard knows more than a host without one.
   return isOfShard(earlier) && !isOfShard(later);
 }

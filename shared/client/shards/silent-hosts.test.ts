@@ -73,10 +73,12 @@ test("a host that responds while it has the call counts only once it stops respo
 
 test("an abandoned attempt makes the outcome unknown, unless its host rejects it later", () => {
   const silent = new SilentHosts();
-  const attempt = { isAnswered: false, isRejectedLate: false };
+  const attempt = { isAnswered: false };
   const last = new OpError("DL_ERR_NOT_LEADER");
   silent.note("a", new SilenceError(attempt, () => true));
   assert.deepEqual([Object(silent.explain(last)).outcome, silent.awaitsRejections], ["unknown", true]);
-  Object.assign(attempt, { isAnswered: true, isRejectedLate: true });
-  assert.deepEqual([silent.explain(last), silent.awaitsRejections], [last, false]);
+  const lateRejection = new OpError("DL_ERR_SYSTEM_BUSY");
+  Object.assign(attempt, { isAnswered: true, lateRejection });
+  assert.equal(silent.awaitsRejections, false);
+  assert.equal(silent.explain(last), lateRejection, "the leader's reason says more than a follower's");
 });

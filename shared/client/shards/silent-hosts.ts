@@ -21,7 +21,7 @@ export class SilentHosts {
 
   /** True if the answers that responsive hosts owe can still show that the call had no effect. */
   get awaitsRejections(): boolean {
-    const open = this.#abandoned.filter(({ isRejectedLate }) => !isRejectedLate);
+    const open = this.#abandoned.filter(({ lateRejection }) => lateRejection === undefined);
     return !this.#isUnknown && open.length > 0 && open.every((error) => !error.isAnswered && error.isHostResponsive);
   }
 
@@ -56,8 +56,10 @@ export class SilentHosts {
    * unless the refusal is the answer of the command itself.
    */
   explain(error: unknown): unknown {
-    const isUnknown = this.#isUnknown || this.#abandoned.some(({ isRejectedLate }) => !isRejectedLate);
-    if (!isUnknown || !isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
+    const isUnknown = this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
+    if (!isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
+    // While a command waits on the leader, the followers can only say that they do not lead.
+    if (!isUnknown) return (error.code === "DL_ERR_NOT_LEADER" && this.#abandoned.at(-1)?.lateRejection) || error;
     const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
     if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
     // The last error often only says that a host is not the leader.
