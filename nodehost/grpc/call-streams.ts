@@ -50,7 +50,7 @@ export interface CallStreamsOptions {
   readonly env: Env;
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<CallLimits, "of">;
-  /** Tells the window what calls cost, and counts the calls that clients have shed. */
+  /** Supplies the cost of calls to the window, and counts the calls that clients have shed. */
   readonly meter?: OverloadMeter;
   /** Tells which shards wait for the event loop. */
   readonly slices?: Pick<CallSlices, "hasWaiting">;
@@ -124,7 +124,7 @@ interface Waiting {
   readonly answer: AnswerSent;
   readonly memory: CallBytes;
   readonly size: number;
-  /** Open calls that it ends. */
+  /** The number of open calls that this answer completes. */
   readonly calls: number;
   /** Bytes of `answer` that are sent already. */
   sent: number;
@@ -135,7 +135,7 @@ interface Shared {
   readonly window: CallWindow;
   readonly turns: CallTurns;
   readonly waits: ShardWaits;
-  /** The present window of one stream. */
+  /** The current window of one stream. */
   readonly share: () => number;
 }
 
@@ -212,7 +212,7 @@ class CallStream implements BlockStream {
     this.#duplex.end();
   }
 
-  /** Starts the calls of a message. While some wait for a later turn, the stream is paused and decodes little more. */
+  /** Starts the calls of a message. While some of them wait for a later turn, the stream is paused to limit further decoding. */
   #take(message: CallsRequestSent): void {
     const calls = message.calls ?? [];
     for (const { shardId, calls: shed } of message.shed ?? []) {
@@ -281,7 +281,7 @@ class CallStream implements BlockStream {
     }
   }
 
-  /** The calls count as open until their answers leave, even if this throws. */
+  /** The calls count as open until their answers are sent, even if this method throws. */
   #admit(calls: number, bytes: number, memory: CallBytes): void {
     this.#open += calls;
     // Allows twice the window, because the client may not know yet that the window has shrunk.
@@ -380,7 +380,7 @@ class CallStream implements BlockStream {
 
   #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
     const windowCalls = this.#share();
-    // A window below the usual minimum is not enforced: it can shrink abruptly, while a burst is already on its way.
+    // A window below the usual minimum is not enforced, because it can shrink abruptly while a burst is already in flight.
     const enforced = Math.ceil(windowCalls * Math.max(1, CALLS_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };
@@ -390,7 +390,10 @@ class CallStream implements BlockStream {
     this.#isFull = !this.#duplex.write(message, () => this.#countUnsent(-bytes));
   }
 
-  /** The duplex buffers 16 messages of any size, so they must count until they have left this process. */
+  /**
+   * The duplex buffers 16 messages of any size, so their bytes count against the memory limit until they have left this
+   * process.
+   */
   #countUnsent(bytes: number): void {
     this.#unsentBytes += bytes;
     this.#memory.setAnswer(this.#unsentBytes);

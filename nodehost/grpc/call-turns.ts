@@ -23,7 +23,7 @@ export class CallTurns {
     this.#soon = soon;
   }
 
-  /** Calls `slice` until it returns false: at once while this turn has time left, then in later turns. */
+  /** Calls `slice` until it returns false: immediately while this turn has time left, then in later turns. */
   run(slice: Slice): void {
     this.#waiting.push(slice);
     if (this.#spentMs < TURN_MS) this.#work();

@@ -6,20 +6,26 @@
  * shortest one measured, which is that of network and disk. It counts twice, because one shard gets only half of a
  * window.
  *
- * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive,
- * that many would be seconds of work. The minimum is then the number of calls that take `WORK_MS` of application code.
+ * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive, that
+ * minimum would admit seconds of work. It is then lowered to the number of calls that take `WORK_MS` of application code.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
 /** Accepted waiting time in addition to the shortest latency, in milliseconds. */
 const WAIT_MS = 100;
 export const CALLS_MIN = 1_024;
-/** One shard gets half of it, which keeps the shard busy for clients with a round trip of up to 200 ms. */
+/**
+ * Milliseconds of application code in the minimum window. One shard gets half of the window, which keeps the shard busy for
+ * clients with a round trip of up to 200 ms.
+ */
 const WORK_MS = 400;
 const EXPENSIVE_CALLS_MIN = 64;
 /** Application code that takes less than this share of the time is not what limits the host. */
 const BUSY_SHARE = 0.25;
-/** Calls are often answered a measurement after they ran, so the minimum falls only if this many measurements agree. */
+/**
+ * A call is often answered in the measurement after the one in which it ran, so the minimum falls only if this many
+ * measurements agree.
+ */
 const EXPENSIVE_MEASUREMENTS = 4;
 const CALLS_MAX = 65_536;
 /** Duration of a measurement, in milliseconds. */
@@ -62,8 +68,8 @@ export class CallWindow {
   }
 
   /**
-   * Must be called after the answers of a turn, not between them. Otherwise the rest of them would count for the next
-   * measurement, and the window would swing.
+   * Must be called after all answers of a turn, not between them. Otherwise the remaining answers would count for the next
+   * measurement, and the window would oscillate.
    */
   look(nowMs: TimeMs): void {
     const passedMs = nowMs - (this.#sinceMs ?? nowMs);
