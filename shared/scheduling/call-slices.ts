@@ -12,7 +12,7 @@ import type { Env } from "../env/env.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 import { OverloadMeter } from "./overload-meter.js";
 
-/** The budgets of one round. A write takes about five rounds, so it takes about 25 ms beside one hot shard. */
+/** The time budgets of one round. A write takes about five rounds, so its latency is about 25 ms next to one hot shard. */
 const QUEUE_MS = 5;
 const HOST_MS = 20;
 /**
@@ -20,9 +20,9 @@ const HOST_MS = 20;
  * messages, so short rounds would lower the throughput of a host on which many shards are busy.
  */
 const HOST_GROWTH = 8;
-/** Calls get at most this part of the time for which the host may be silent. */
+/** Calls get at most this fraction of `silenceMaxMs`, the longest time that the host may go without sending heartbeats. */
 const SILENCE_SHARE = 1 / 4;
-/** Slices pause for new connections for at most this many budgets of the host, so calls keep a fifth of the time. */
+/** Slices pause for new connections for at most this many host budgets, so calls still get a fifth of the time. */
 const ACCEPT_BUDGETS = 4;
 /** One very slow call must not put its shard behind all others for minutes. */
 const RANK_STEP_MAX_MS = 200;
@@ -105,7 +105,10 @@ export class CallSlices {
     if (!this.hasTime(queue)) this.#schedule();
   }
 
-  /** Keeps a slice out of the measured round. Otherwise calls and background work would lengthen each other's slices. */
+  /**
+   * Excludes a slice from the measured duration of the round. Otherwise calls and background work would lengthen each other's
+   * slices.
+   */
   exclude(sliceMs: number): void {
     if (this.#scheduledMs !== undefined) this.#scheduledMs += sliceMs;
   }

@@ -3,14 +3,17 @@ import type { HostOverload } from "../types/control.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 
 const SECONDS = 10;
-/** A host is overloaded if this many of the last `SECONDS` were. A short burst or one slow call is no overload. */
+/**
+ * A host is overloaded if this many of the last `SECONDS` seconds were overloaded, which excludes a short burst or one slow
+ * call.
+ */
 const OVERLOADED_SECONDS = 3;
-/** A second is overloaded if calls were rejected in it, or if application code took this much of it. */
+/** A second counts as overloaded if calls were rejected in it, or if application code ran for at least this long in it. */
 const BUSY_MS = 750;
 const HOT_SHARDS_MAX = 5;
 /** A shard is named only if its load is at least this share of the hottest shard's. */
 const HOT_SHARE = 0.2;
-/** Clients name the shards of their rejections, and invented ids must not fill the memory. */
+/** Bounds the tallies: clients report the shard ids of their rejections, and bogus ids must not exhaust the memory. */
 const SHARDS_MAX = 4_096;
 
 class Tally {
@@ -49,7 +52,7 @@ export class OverloadMeter {
     this.#current().busyMs.add(shardId, tookMs);
   }
 
-  /** Time in `update` does not make a host overloaded, because the masters must still replace a replica that is slow. */
+  /** Time in `update` does not count towards overload, because the masters must still replace a slow replica. */
   addApplying(tookMs: number): void {
     this.applicationMs += tookMs;
   }

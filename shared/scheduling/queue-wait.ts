@@ -1,11 +1,11 @@
 /**
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
- * A burst and a lasting overload begin alike, and the cost of a waiting call is not known. So no estimate alone rejects a
- * call: calls must really have waited for most of its timeout, in several samples in a row. A burst that fits, one slow
- * call or an election therefore rejects nothing. After a rejection the queue is *shedding*: it trusts its estimate, rejects
- * early, and keeps a margin. Without the margin, every accepted call would finish just around its deadline, and many would
- * be applied although their callers had given up.
+ * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So an estimate alone
+ * never rejects a call: calls must actually have waited for most of its timeout, in several consecutive samples. A burst that
+ * fits, one slow call or an election therefore causes no rejection. After a rejection the queue is *shedding*: it trusts its
+ * estimate, rejects early, and keeps a margin. Without the margin, every accepted call would finish just around its deadline,
+ * and many would be applied although their callers had given up.
  */
 import { OpError } from "../errors.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
@@ -19,13 +19,16 @@ const WAIT_MIN_MS = 50;
 const PATIENCE_SHARE = 0.8;
 /** Shedding lasts for this many timeouts after the last rejection. A mild overload needs that long to fill the queue again. */
 const SHEDDING_TIMEOUTS = 1.5;
-/** While the queue is shedding, it uses the mean throughput. Each sample leaves this weight to the earlier ones. */
+/**
+ * A shedding queue uses a moving average of the throughput. Each new sample multiplies the weight of the earlier ones by this
+ * factor.
+ */
 const MEAN_KEPT = 0.85;
 /** While the queue is shedding, it accepts the calls that are expected to wait for at most this share of their timeout. */
 const SHEDDING_WAIT_SHARE = 0.4;
 /**
- * While the queue is shedding, a call runs only if this share of its timeout is left, and `SHEDDING_FINISHES` times the
- * usual time to finish, and `REPLY_MS` for the answer to reach the caller.
+ * While the queue is shedding, a call runs only if its remaining time exceeds both this share of its timeout and the time
+ * that it needs: `SHEDDING_FINISHES` times the usual time to finish, plus `REPLY_MS` for the answer to reach the caller.
  */
 const SHEDDING_MARGIN = 1 / 4;
 const SHEDDING_FINISHES = 2;
@@ -52,7 +55,10 @@ export class QueueWait {
   #finishMs = 0;
   readonly #mean = { ms: 0, calls: 0 };
   #rejectedMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** The longest timeout that was rejected while shedding. Impatient callers must not cost patient ones their burst. */
+  /**
+   * The longest timeout among the calls rejected while shedding. Rejecting calls with short timeouts must not cause a burst
+   * of calls with long timeouts to be shed.
+   */
   #shedTimeoutMs = 0;
   /** Rejections share one error, because creating it costs more than a cheap call. */
   #error: OpError | undefined;
@@ -110,7 +116,7 @@ export class QueueWait {
     return estimate.longestWaitMs >= PATIENCE_SHARE * timeoutMs && ahead * estimate.msPerCall > timeoutMs;
   }
 
-  /** True if a call has spent most of its time in the queue, and would not finish in the rest. */
+  /** True if a call has spent most of its timeout in the queue, and would not finish in the remaining time. */
   isTooLate(arrivedMs: TimeMs, deadlineMs: TimeMs, nowMs: TimeMs): boolean {
     const leftMs = deadlineMs - nowMs;
     if (nowMs - arrivedMs < Math.max(WAIT_MIN_MS, leftMs)) return false;
@@ -136,7 +142,7 @@ export class QueueWait {
     return this.#error;
   }
 
-  /** Calls with the same timeout arrive with slightly different remaining times. */
+  /** The comparison has a tolerance, because calls with the same timeout arrive with slightly different remaining times. */
   #sheds(timeoutMs: number, nowMs: TimeMs): boolean {
     return nowMs - this.#rejectedMs < SHEDDING_TIMEOUTS * timeoutMs && timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS;
   }

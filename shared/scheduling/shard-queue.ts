@@ -89,12 +89,12 @@ export class ShardQueue implements SlicedQueue {
     else job.reject(rejection);
   }
 
-  /** Runs work that has no deadline, or watches its own. */
+  /** Runs work that has no deadline, or that enforces its deadline itself. */
   run(work: (endMs: TimeMs) => void): void {
     this.add(new PlainJob(work));
   }
 
-  /** Runs one query in its turn. Only its synchronous part counts, and later jobs do not wait for the rest. */
+  /** Runs one query in its turn. Only its synchronous part is charged, and later jobs do not wait for its asynchronous part. */
   call<T>(find: () => T | Promise<T>, limit?: JobLimit, gate: MemoryGate = withoutGate): Promise<T> {
     return new Promise((resolve, reject) => {
       const run = (): Promise<unknown> | undefined => {

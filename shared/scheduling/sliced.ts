@@ -22,7 +22,7 @@ export function atOnce<T>(work: Sliced<T>): T {
   }
 }
 
-/** A step costs as much as several lookups in a map, so this many cheap tests share one. */
+/** A step costs as much as several map lookups, so each step runs this many cheap tests. */
 const TESTS_PER_STEP = 64;
 
 /** The items that pass a cheap test. */

@@ -11,8 +11,8 @@
  *
  * Invariants:
  * - Waiting work gets its share of the time (`SHARES`), however long the rounds are, so that a repair finishes.
- * - Raft comes before the shares. No heartbeat is sent or answered during a slice, so a slice and a round together stay
- *   within `silenceMaxMs`, which follows from the shortest election timeout.
+ * - Raft takes priority over the shares. No heartbeat is sent or answered during a slice, so a slice and a round together
+ *   stay within `silenceMaxMs`, which follows from the shortest election timeout.
  */
 
 import { defined } from "../assert.js";
@@ -31,11 +31,11 @@ const SLICE_MIN_MS = 1;
  * progress.
  */
 const GUARANTEED_SHARE = 1 / 32;
-/** The weight of a new round in the mean, and the part of the longest round that is remembered after each slice. */
+/** `weight` is the weight of a new round in the mean. `kept` is the factor by which the longest round decays after each slice. */
 const ROUNDS = { weight: 0.25, kept: 0.95 };
 /** Older rounds say nothing about the current load. */
 const FORGET_MS = 1_000;
-/** A pause lasts at most this many rounds, so a process that is hardly busy hardly pauses. */
+/** A pause lasts at most this many rounds, so a nearly idle process pauses only briefly. */
 const PAUSE_ROUNDS = 8;
 /** The number of waiting jobs that one slice can resume, if they end quickly. */
 const JOBS_MAX = 32;
@@ -130,7 +130,7 @@ export class Slicer {
     return nowMs > slice.beganMs ? nowMs < slice.endMs : ++slice.steps < SIMULATED_STEPS;
   }
 
-  /** A job runs in the microtasks after its `soon`, and so has stopped before the next `soon` is called. */
+  /** A job runs in the microtasks after its `soon` callback, so it has yielded before the next `soon` callback runs. */
   #schedule(): void {
     if (this.#state === "stopped") return;
     const { timers } = this.#env;
@@ -175,8 +175,8 @@ export class Slicer {
   }
 
   /**
-   * Short rounds, or a long step, can leave background work far above its share. It then skips this slice, and the result
-   * is the time to wait before one more round.
+   * Short rounds, or a long step, can leave background work far above its share. That work then skips this slice, and this
+   * method returns the time to wait before the next round.
    */
   #measureRound(): number | undefined {
     const lastMs = this.#lastMs;

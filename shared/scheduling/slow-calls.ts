@@ -1,4 +1,7 @@
-/** The log of slow calls. A call that runs for long blocks its host, so it is a warning. One that only waited is not. */
+/**
+ * Logs slow calls. A long-running call blocks its host, so it is logged as a warning. A call that only waited is logged as
+ * info.
+ */
 import type { Logger } from "../env/env.js";
 import { LineBudget } from "../env/line-budget.js";
 
@@ -33,7 +36,7 @@ export class SlowCalls {
 
   log(call: SlowCall, nowMs: number): void {
     const hasBlocked = call.runMs >= SLOW_RUN_MS;
-    // The many calls that waited behind a slow one share a budget, so that they never displace its line.
+    // The many calls that waited behind a slow call share one log budget, so that they never crowd out the slow call's line.
     const leftOut = this.#budget.take(hasBlocked ? `${call.type}.${call.method}` : "waited", nowMs);
     if (leftOut === undefined) return;
     const fields = leftOut === 0 ? call : { ...call, leftOut };
