@@ -1,9 +1,9 @@
 /**
  * Calls of one shard that wait in order, and the decision whether a new call would wait too long behind them.
  *
- * A burst and a lasting overload begin alike, so calls may at first wait for their whole timeout. A lane is overloaded
- * once that is not enough. A long queue then only adds latency and memory, so new calls are rejected immediately unless
- * their expected wait is short.
+ * A burst and a sustained overload look the same at first, so calls may initially wait for their whole timeout. A lane is
+ * overloaded once that is not enough. A long queue then only adds latency and memory, so new calls are rejected immediately
+ * unless their expected wait is short.
  */
 
 import { OverloadPeriod } from "../../overload-period.js";
@@ -27,14 +27,17 @@ const BACKLOG_WAIT_SHARE = 0.5;
  * retry would never get out of the overload, however long their timeout.
  */
 const OVERLOAD_WAIT_SHARE = 0.1;
-/** An object is hot if it has at least this many of a lane's calls, and at least one in this many. */
+/** An object is hot if it has at least this many calls in a lane, and they make up at least 1 / `HOT_CALLS` of the lane. */
 const HOT_CALLS = 16;
 
 export interface QueuedCall {
   readonly askedMs: number;
   /** The time from `askedMs` to the deadline of the whole call. */
   readonly timeoutMs: number;
-  /** Only its timeout limits how many such calls wait: after a rejection for their number, they would wait for a retry. */
+  /**
+   * The call is exempt from `WAITING_MAX` and limited only by its timeout: if it were rejected, it would just wait for a
+   * retry.
+   */
   readonly isRepeatable?: boolean;
   /**
    * The call was accepted before, so only its timeout ends its wait. The retries of a burst arrive late and with little
@@ -50,7 +53,7 @@ export interface QueuedCall {
   readonly bytes: number;
   /** Slots of the window that the call occupies: one for each command of a batch, up to the limit of its shard. */
   weight: number;
-  /** Set by the queue: the weight of the shard's open calls and of the lane when this one began to wait. */
+  /** Set by the queue: the total weight of the shard's open calls and of the lane's calls when this call began to wait. */
   ahead?: number;
   /** Set by the queue: the call was sent, and the client has stopped waiting for its answer. */
   isAbandoned?: boolean;
@@ -76,7 +79,10 @@ export class CallLane<Call extends QueuedCall> {
   /** The number of calls by key. Most lanes never have a call, and so need no map. */
   #counts: Map<string, number> | undefined;
   readonly overload = new OverloadPeriod(OVERLOAD_SHARE);
-  /** The beginning of an overload, unless the lane was only stalled. A stalled lane may serve its whole backlog later. */
+  /**
+   * The initial phase of an overload. It is not entered if the lane was only stalled, because a stalled lane may still serve
+   * its whole backlog.
+   */
   readonly #onset = new OverloadPeriod(BACKLOG_WAIT_SHARE);
 
   get length(): number {

@@ -2,22 +2,29 @@
  * Decides when the calls to one host are sent. Calls beyond the window that the host grants wait here, where they cost
  * the host nothing, and shards take turns.
  *
- * A shard has up to three lanes (call-lane.ts), which also take turns. The calls of hot objects have their own lane, and
- * so do large calls. These therefore wait and are rejected without the rest of their shard. All waiting calls of one
- * object are in the same lane.
+ * A shard has up to three lanes (call-lane.ts), which also take turns. The calls of hot objects have their own lane, and so
+ * do large calls. Such calls therefore wait and are rejected independently of their shard's other calls. All waiting calls of
+ * one object are in the same lane.
  *
- * Invariant: one shard holds at most half of the window, but always one call. Calls to a shard without a quorum stay
- * open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks,
- * the calls of a shard beyond its half do not count. A call also waits while its shard has `SHARD_WINDOW_BYTES` open in
- * calls of its size, large or small, because the host has to read all of them before a small call to another shard.
+ * Invariant: one shard holds at most half of the window, but may always have one call open. Calls to a shard without a
+ * quorum stay open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks, a
+ * shard's calls beyond its half do not count against the window. A call also waits while its shard has `SHARD_WINDOW_BYTES`
+ * open in calls of the same size class (large or small), because the host has to read all of them before a small call to
+ * another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 import { CallLane, type QueuedCall } from "./call-lane.js";
 import { NEVER } from "./fate.js";
 
-/** A call is sent while less than this is open for its shard, so no call is too large. */
+/**
+ * A call may be sent while its shard has fewer bytes than this open. Its own size is not counted, so no call is too large to
+ * send.
+ */
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
-/** A call of an object is large from this size. Other calls are large if they do not use the stream, which keeps their order. */
+/**
+ * An object call of at least this size is large. Any other call of this size is large only if it bypasses the stream, so that
+ * the calls on the stream keep their order.
+ */
 const LARGE_BYTES = 32 * 1024;
 /** With this many waiting calls in total, a shard that has waiting calls accepts only repeatable calls. */
 export const WAITING_MAX = 131_072;
@@ -32,9 +39,9 @@ interface Shard<Call extends QueuedCall> {
   readonly main: CallLane<Call>;
   hot: CallLane<Call> | undefined;
   large: CallLane<Call> | undefined;
-  /** The lanes that exist. The one that has sent last is at the end. */
+  /** The lanes that exist. The lane that sent most recently comes last. */
   readonly lanes: CallLane<Call>[];
-  /** The slots that were freed while the shard exceeded its share, less twice those that `#mayPass` has reused. */
+  /** The number of slots freed while the shard exceeded its share, minus two for each slot that `#mayPass` has reused. */
   freedExcess: number;
   /** When the host last served a call of this shard. */
   servedMs: number;
@@ -194,7 +201,10 @@ export class CallQueue<Call extends QueuedCall> {
     this.#waiting -= 1;
   }
 
-  /** A shard that has used up its share waits for its own calls. Any other shard waits for the whole window. */
+  /**
+   * A shard that has used up its share depends on the progress of its own calls. Any other shard depends on that of all
+   * calls.
+   */
   #progressMsOf(shard: Shard<Call>, { first }: CallLane<Call>): number {
     return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;
   }
