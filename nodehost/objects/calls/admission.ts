@@ -45,7 +45,7 @@ export class Admission {
     this.#rights = new Rights(application);
   }
 
-  /** Throws unless the call may run. A call from inside is an effect's, and needs no permission. */
+  /** Throws unless the call may run. `isInside` marks a call from an effect, which needs no permission. */
   admit<Given extends Call>(call: Given, position = 0, isInside = false): Admitted<Given> {
     const { type, key, name, args, needsSchema } = call;
     checkKey(key);
@@ -108,7 +108,7 @@ export class Admission {
     return new UnknownMethod(`${PHRASES.unknownType(type)}, expected ${known}`, type, name);
   }
 
-  /** Asks `authorize` on the state that a command is about to get. Only `confirm` may turn a no into an error. */
+  /** Calls `authorize` on the state that a command is about to get. Only `confirm` may turn a denial into an error. */
   allows({ call, method: { definition } }: Admitted, subject: Pick<Subject, "state">): boolean {
     const state = readOnly(() => subject.state(definition));
     return this.#rights.allows(definition, call, state);
@@ -118,7 +118,7 @@ export class Admission {
   confirm({ call, method }: Admitted): void {
     const { machine } = this.#replica;
     const stored = machine.find(call.type, call.key);
-    // The executor ends both of these without `authorize`.
+    // In both cases the executor settles the call without calling `authorize`.
     if (this.#wasAnswered(call) || tooNew("command", stored, method.definition) !== undefined) return;
     this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
   }

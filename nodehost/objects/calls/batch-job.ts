@@ -5,12 +5,12 @@ import type { Job, JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
 export interface BatchWork<Call> {
-  /** Must iterate over all of `calls`, which end with the slice. Returns a promise if it may do so asynchronously. */
+  /** Must exhaust `calls`, an iterator that stops when the slice ends. Returns a promise if it may iterate asynchronously. */
   run(calls: Iterable<Call>): Promise<unknown> | undefined;
   reject(calls: readonly Call[], error: OpError): void;
 }
 
-/** It is its own iterator, because a generator costs more than the rest of the scheduling. */
+/** The job is its own iterator, because a generator would cost more than all the rest of the scheduling. */
 export class BatchJob<Call> implements Job, IterableIterator<Call> {
   readonly limit: JobLimit;
   readonly #calls: readonly Call[];

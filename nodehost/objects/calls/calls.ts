@@ -42,7 +42,8 @@ import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
 
 /**
- * A command runs again only if the caller's rights have changed, so this many rounds mean that `authorize` is erratic.
+ * A command runs again only if the caller's rights have changed, so reaching this many rounds means that `authorize` is
+ * inconsistent.
  */
 const ROUNDS_MAX = 10;
 
@@ -71,7 +72,7 @@ export interface CallParts {
 
 const lookUpNow: LookUp = async (find) => find();
 
-/** A batch of one, which settles a promise. Only such a call can be an operation: its sender's role was checked. */
+/** A batch of one call, which settles a promise. Only such a call can be an operation, because its sender's role was checked. */
 class SingleCall implements Batch {
   readonly calls: readonly [ObjectCall];
   readonly #options: ObjectCallOptions;

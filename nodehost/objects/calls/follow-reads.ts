@@ -1,9 +1,9 @@
 /**
- * Answers the two reads of `follow`, a page of rows and the end of a collection, to those whom `authorize` allows.
+ * Serves the two reads of `follow`, a page of rows and the end of a collection, to the callers that `authorize` allows.
  *
  * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
- * follow, each page tells the web server which users must not get it. A web server that is too old to name its readers
- * gets no shared stream.
+ * follow, each page tells the web server which users must not get it. A web server that is too old to name its readers gets
+ * no shared stream.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -38,7 +38,7 @@ export class FollowRead {
   /** Tag of the state on which the caller was last allowed. */
   #allowedAt: string | undefined;
 
-  /** Throws if the request is wrong, or is refused whatever the state is. */
+  /** Throws if the request is invalid, or is refused regardless of the state. */
   constructor(
     { rights, application }: { rights: Rights; application: Application },
     definition: ObjectDefinition,

@@ -1,7 +1,8 @@
 /**
  * Everything that reads objects for a caller: queries, watches, `keys`, `find`, `exists` and `follow`. Any replica serves them.
  *
- * Invariant: an answer is made in one synchronous step, after a read point, and only if the gate lets it run then.
+ * Invariant: an answer is computed in one synchronous step, after a read point, and only if the gate allows it at that
+ * moment.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -219,7 +220,7 @@ export class Reads {
     return this.read("follow", options, page, { type: followed.type, key: followed.key });
   }
 
-  /** The query runs again only when its own object has changed, and so does an `authorize` that uses the state. */
+  /** The query runs again only when its own object has changed. The same holds for an `authorize` that uses the state. */
   watch(query: Uint8Array, { callerOf, needsAuthorize, ...options }: ObjectWatchOptions): Values {
     const { admission, splitCalls } = this.#parts;
     const named = { ...decodeWatchQuery(query), needsAuthorize };

@@ -60,7 +60,7 @@ export class Rights {
     return (definition.authorize?.length ?? 0) > 3 || this.#stateReaders.has(definition);
   }
 
-  /** Returns true if the caller is allowed whatever the state is, and false if the state decides. Throws as `demand`. */
+  /** Returns true if the caller is allowed regardless of the state, and false if the state decides. Throws like `demand`. */
   admits(definition: ObjectDefinition, question: Question): boolean {
     if (definition.authorize === undefined) return true;
     if (this.usesState(definition)) return false;

@@ -2,8 +2,8 @@
  * The calls that reach a frozen shard, on any replica. They wait until it is thawed or retired, and a retired shard
  * forwards them to the child that has their key.
  *
- * Invariant: a forwarded call has the id, the caller and the checks with which it arrived. The host's certificate may
- * name any caller and send any operation, so it must not turn the call of an object into more than that.
+ * Invariant: a forwarded call keeps the id, the caller and the checks with which it arrived. The host's certificate may
+ * name any caller and send any operation, so forwarding must not give an object call those privileges.
  */
 
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
@@ -54,7 +54,7 @@ export class SplitCalls {
     if (state === "retired") env.timers.soon(() => this.#replica.compact?.());
   }
 
-  /** How long calls have had to wait at this replica; undefined if they need not. */
+  /** How long the shard has been frozen on this replica, which makes calls wait. Undefined if it is not frozen. */
   get frozenMs(): number | undefined {
     return this.#frozenSinceMs === undefined ? undefined : this.#replica.env.now() - this.#frozenSinceMs;
   }
@@ -110,7 +110,7 @@ export class SplitCalls {
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
     if (typeForBrowser(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
-    // On the wire an empty name is no name, and `authorize` may trust a caller without one.
+    // On the wire an empty name is the same as no name, and `authorize` may trust a caller that has no name.
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_MARK + type };
