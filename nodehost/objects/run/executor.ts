@@ -1,12 +1,13 @@
 /**
  * Runs the commands, alarms and messages of one shard.
  *
- * Commands that arrive together run one after the other, each on the state that the one before it left, and their
- * outcomes are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands
- * wait. So no answer leaves before everything it rests on is committed: answers, refusals and failures alike are part
- * of the entry. If an outcome does not fit any more, because another leader was faster, its commands run again.
+ * Commands that arrive together run one after the other, each on the state that the previous one left, and their outcomes
+ * are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands wait. So no answer
+ * is sent before everything it depends on is committed: answers, refusals and failures alike are part of the entry. If an
+ * outcome is stale, because another leader changed the object first, its commands run again.
  *
- * The commands of an object that has expired are set aside until it is gone, or its overdue work has moved the expiry.
+ * The commands of an expired object are set aside until the object is removed, or its overdue work has postponed the
+ * expiry.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -56,17 +57,20 @@ const SWEEP_MS = 100;
 const IDLE_QUEUES = 1024;
 /** The result of a task, which nobody reads. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
-/** Stands for `removedError` while the outcome that proves the removal is proposed. */
+/** A placeholder for `removedError` while the outcome that proves the removal is being proposed. */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
 /** A call of a command or query, from a client or from an effect. */
 export type MethodCall = ObjectCall &
   InsideMessage & {
-    /** Asked just before a command runs. Its error ends the call at once, although the state may not be committed. */
+    /**
+     * Called just before a command runs. An error that it returns fails the call immediately, although the state may not be
+     * committed.
+     */
     readonly guard?: ((subject: Pick<Subject, "state">) => OpError | undefined) | undefined;
   };
 
-/** The answer to an effect that calls its own object after that was removed. */
+/** The error for an effect that calls its own object after the object was removed. */
 export function removedError({ type, key }: Pick<Message, "type" | "key">): OpError {
   const what = `${type} ${JSON.stringify(key)} was removed or has expired`;
   return new OpError("DL_ERR_REJECTED", `${what}, so the effects that it has started cannot call it`);
@@ -84,7 +88,7 @@ interface Command {
 export interface Arrival {
   readonly recipient: Recipient;
   readonly signal: AbortSignal | undefined;
-  /** The shard's time. The other times are of the monotonic clock. */
+  /** The shard's time. The other times come from the monotonic clock. */
   readonly timeMs: number;
   readonly arrivedMs: number;
   readonly timeoutMs: number;
@@ -109,14 +113,14 @@ export interface ExecutorParts extends TaskParts {
 interface Pending {
   readonly work: Command | Task;
   readonly arrival: Arrival;
-  /** By which the recipient knows it. */
+  /** The position by which the recipient identifies this call. */
   readonly position: number;
   /** False once it is settled: answered, failed, canceled or timed out. */
   open: boolean;
   /** Set while its outcome is proposed. */
   answer: Answer | undefined;
   runs: number;
-  /** Whole milliseconds from its arrival to its last run, and of that run. */
+  /** Rounded milliseconds: `waitMs` from its arrival to its last run, and `runMs` for that run. */
   waitMs: number;
   runMs: number;
   /** Stops listening to the caller's signal. */
@@ -128,7 +132,7 @@ interface Queue {
   readonly type: string;
   readonly key: string;
   waiting: readonly Pending[];
-  /** It has outcomes that are not applied yet, or is in `#ready`. */
+  /** True if the queue has outcomes that are not applied yet, or is in `#ready`. */
   busy: boolean;
 }
 
@@ -149,27 +153,36 @@ export class Executor {
   readonly #counters: ExecutorParts["counters"];
   readonly #turns: ShardQueue;
   readonly #wait: QueueWait;
-  /** Tasks of the present slice that found no room for their messages, or come after such a task. */
+  /** Tasks of the current slice that found no capacity for their messages, and the tasks queued behind them. */
   #blocked = new Map<Task, Backpressure>();
-  /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
+  /**
+   * By type and key. Idle queues are kept for a while, because removing each one immediately costs more in memory management
+   * than it saves.
+   */
   readonly #queues = new Map<string, Map<string, Queue>>();
   #queueCount = 0;
   #queuesMax = IDLE_QUEUES;
-  /** Queues whose commands run in the next turn, or as soon as the host has room for their outcomes. */
+  /** Queues whose commands run in the next turn, or as soon as the host has capacity for their outcomes. */
   #ready: Queue[] = [];
   #isScheduled = false;
-  /** The entries under way. Not a Set, whose outgrown tables would keep their calls alive until a full collection. */
+  /**
+   * The entries in flight. This is not a Set, because the old hash tables of a Set would keep the calls alive until a full
+   * GC.
+   */
   readonly #proposed: (readonly Group[])[] = [];
-  /** The commands that wait for the end of their expired object, by its type and key. */
+  /** The commands that wait until the expiry of their object is processed, by the object's type and key. */
   readonly #setAside = new Map<string, Set<Pending>>();
   #openCount = 0;
   #sweeping = false;
   #isClosed = false;
-  /** When the next run begins: the end of one run is the beginning of the next, which saves reading the clock. */
+  /** The start time of the next run. It is taken from the end of the previous run, which saves reading the clock. */
   #clockMs = 0;
-  /** After a slow run, proposed calls do not time out before this time. Their callers would have them run again. */
+  /**
+   * After a slow run, proposed calls do not time out before this time. Otherwise their callers would retry, and they would
+   * run again.
+   */
   #graceEndMs = 0;
-  /** The answer of the host for the present turn. */
+  /** Which writes the host accepts in the current turn. */
   #accepts: Accepts = "all";
 
   constructor(replica: ReplicaPort, parts: ExecutorParts) {
@@ -191,7 +204,7 @@ export class Executor {
     return { recipient, signal, timeMs, arrivedMs, timeoutMs, deadlineMs: arrivedMs + timeoutMs };
   }
 
-  /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its end. */
+  /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its answer or error. */
   add(call: MethodCall, method: Method, arrival: Arrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
@@ -225,7 +238,7 @@ export class Executor {
   }
 
   /**
-   * Settles when all tasks have settled, and resolves to those that must wait for room. Rejects if the outcome of any
+   * Settles when all tasks have settled, and resolves to the tasks that must wait for capacity. Rejects if the outcome of any
    * task may not have been applied.
    */
   async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Backpressure>> {
@@ -319,7 +332,7 @@ export class Executor {
 
   readonly #awaitTurn = (): void => this.#turns.run((endMs) => this.#turn(endMs));
 
-  /** Runs the waiting commands of all objects that have no outcome under way, and proposes the outcomes. */
+  /** Runs the waiting commands of all objects that have no outcome in flight, and proposes the outcomes. */
   #turn(endMs: number): void {
     const ready = this.#ready;
     this.#ready = [];
@@ -356,7 +369,7 @@ export class Executor {
       const next = this.#accepts === "nothing" ? undefined : this.#nextOf(queue);
       if (next !== undefined) {
         const withNext = bytes + argumentBytesOf(next);
-        // No later object may pass, or calls with more time left would starve this one.
+        // No later object may overtake this one. Otherwise calls with more time left would starve it.
         isLogBusy = !capacity.fitsInLog(next.arrival, withNext, this.#clockMs);
         if (isLogBusy || !capacity.hasRoom(withNext)) {
           this.#ready.push(queue);
@@ -394,7 +407,7 @@ export class Executor {
     queue.waiting = NONE;
   }
 
-  /** An outcome must not rest on a read of a damaged table, even if the command has caught the error. */
+  /** An outcome must not depend on a read of a damaged table, even if the command has caught the error. */
   #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine } = this.#replica;
     const { damagedReads } = machine;
@@ -445,7 +458,7 @@ export class Executor {
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
   }
 
-  /** A command that ran now would be applied after its caller had given up. */
+  /** Rejects a command that, if it ran now, would be applied after its caller had given up. */
   #rejectIfLate(pending: Pending, command: Command): boolean {
     // Without a host, as in `TestObjects`, the clock jumps and calls do not time out.
     if (this.#replica.slices === undefined) return false;
@@ -473,7 +486,7 @@ export class Executor {
     this.#application.slowCalls.log(call, nowMs);
   }
 
-  /** The scheduler has decided on all tasks, but an object may expire between that and the turn of its message. */
+  /** The scheduler has already checked all tasks, but an object may expire between that check and the turn of its message. */
   #hasExpiredFor(work: Command | Task, { stored, now }: CommandBatch): boolean {
     const { expiry } = this.#parts;
     return "call" in work
@@ -508,7 +521,7 @@ export class Executor {
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
-  /** Gives the tasks among these back to the scheduler, so that none overtakes the first. */
+  /** Returns the tasks in `rest` to the scheduler, so that no later task overtakes the first one. */
   #defer(rest: readonly Pending[], backpressure: Backpressure | undefined): void {
     for (const pending of rest) {
       if ("call" in pending.work || !pending.open) continue;
@@ -523,7 +536,7 @@ export class Executor {
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
     const { machine, budgets, capacity } = this.#replica;
-    // Retries that ran the command would take the processor from the snapshot that frees the log.
+    // Refuse before running the command. Otherwise retries would take CPU time from the snapshot that frees the log.
     if (this.#accepts === "nothing") return capacity.refuse();
     const { answers, level } = machine;
     const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
@@ -535,7 +548,7 @@ export class Executor {
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch, pending: Pending): Answer | undefined {
-    // It is not stored, so that a later object can use the same idempotency key.
+    // This answer is not stored, so that a later object can use the same idempotency key.
     if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
@@ -558,7 +571,7 @@ export class Executor {
   readonly #untilAccepted: Backpressure = () =>
     this.#replica.capacity.accepts() === "nothing" ? this.#replica.capacity.refuse().message : undefined;
 
-  /** Undefined if the task must wait for room. */
+  /** Undefined if the task must wait for capacity. */
   #runTask(task: Task, batch: CommandBatch): Answer | undefined {
     const untilRoom = this.#accepts === "all" ? undefined : this.#untilRoom;
     const ended = this.#accepts === "nothing" ? this.#untilAccepted : runTask(task, batch, this.#parts, untilRoom);
@@ -635,7 +648,7 @@ export class Executor {
     if (isRemembered) {
       this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
     }
-    // The asker gets the refusal of an ask.
+    // If an ask is refused, the refusal goes to its sender and is not logged here.
     if ("call" in work || (work.kind === TaskKind.Ask && !hasFailed(answer))) return;
     if (hasFailed(answer)) this.#application.failures.trackTask(work, answer);
     const what =
@@ -672,7 +685,7 @@ export class Executor {
     else recipient.answer(pending.position, result);
   }
 
-  /** Ends a call before its answer. A command that has not been proposed never will be. */
+  /** Fails a call before it has an answer. A command that has not been proposed yet will never be proposed. */
   #giveUp(pending: Pending, code: ErrorCode): void {
     const { work, answer, open } = pending;
     const outcome = answer === undefined ? "rejected" : "unknown";
