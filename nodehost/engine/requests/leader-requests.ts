@@ -1,7 +1,7 @@
 /**
- * Open requests of one replica that only a leader can serve, and whose end the core reports: leadership transfers and
- * promotions. They are queued until the next turn, so that they follow all earlier requests. The caller must watch
- * their deadlines.
+ * Open requests of one replica that only a leader can serve, and whose result the core reports: leadership transfers and
+ * promotions. They are queued until the next turn, so that they follow all earlier requests. The caller must enforce their
+ * deadlines.
  */
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";

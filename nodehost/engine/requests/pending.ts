@@ -54,7 +54,7 @@ export class PendingProposals {
     return this.#earliestMs;
   }
 
-  /** True if the core has a command that may still come back to be submitted again. */
+  /** True if the core holds a command that it may still drop, and that would then be submitted again. */
   get hasResubmittable(): boolean {
     return this.#slots.some((request) => request?.resubmittable !== undefined);
   }
@@ -101,7 +101,7 @@ export class PendingProposals {
     }
   }
 
-  /** Frees the slots of commands that are not passed to the core. Their request stays as it is. */
+  /** Frees the slots of commands that are not passed to the core, without settling their request. */
   withdraw(firstSequence: number, count: number): void {
     for (let i = 0; i < count; i++) this.#take(firstSequence + i);
   }
@@ -203,7 +203,7 @@ export class PendingReads {
   #waiting: readonly WaitingReads[] = NONE;
   #nextSequence: number;
   #size = 0;
-  /** The applied state has everything that was acknowledged before this time. */
+  /** The applied state includes every write that was acknowledged before this time. */
   freshMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   /** `first` is the sequence of the first batch. */

@@ -1,6 +1,6 @@
 /**
  * Remembers in which term each proposal was passed to the Raft core, to find lost proposals as soon as there is a new
- * leader. Their clients can then retry at once instead of waiting for the timeout.
+ * leader. Their clients can then retry immediately instead of waiting for the timeout.
  */
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import type { Term } from "../../../shared/types/ids.js";

@@ -2,8 +2,8 @@
  * Holds this replica's open requests, passes them to the Raft core, and completes them from the core's output:
  * committed, read index confirmed, or dropped. Also samples their latency. A replica without requests has no tracker.
  *
- * Requests of embedded callers outlast a leader transfer: they wait here, and go to the next leader. Remote callers and
- * the object layer retry by themselves, so their requests are dropped.
+ * Requests of embedded callers survive a leader transfer: they wait here, and go to the next leader. Remote callers and the
+ * object layer retry by themselves, so their requests are dropped.
  *
  * Invariants:
  * - Only request keys with this replica id and this incarnation count as the replica's own.
@@ -51,14 +51,14 @@ interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit"
   readonly env: Pick<ReplicaPorts["env"], "now">;
 }
 
-/** The numbers that pass from one tracker of a replica to the next. */
+/** The counters that carry over from one tracker of a replica to the next. */
 export interface RequestCounts {
   /** Higher than every sequence that was used, so that a late result completes no other request. */
   readonly nextSequence: number;
   /** Requests that the core dropped since the replica was started. */
   readonly droppedProposals: number;
   readonly droppedReads: number;
-  /** The applied state has everything that was acknowledged before this time. */
+  /** The applied state includes every write that was acknowledged before this time. */
   readonly freshMs: TimeMs;
 }
 
@@ -69,10 +69,10 @@ export const NO_REQUESTS: RequestCounts = {
   freshMs: Number.NEGATIVE_INFINITY,
 };
 
-/** The work of applying a small command counts like this many bytes. */
+/** The fixed cost of applying a command, expressed as an equivalent number of bytes. */
 const COMMAND_BYTES = 1024;
 
-/** The size of commands in the window of their replica. */
+/** The size that commands count for in their replica's log window. */
 export function sizeInLog(count: number, bytes: number): number {
   return count * COMMAND_BYTES + bytes;
 }
@@ -93,11 +93,11 @@ export class RequestTracker implements RequestCounts {
   readonly #handed: ProposalTerms;
   /** The sequence of the last own entry that was applied. */
   #lastApplied = 0;
-  /** Undefined until a proposal meets a leader transfer. */
+  /** Undefined until a proposal has to wait for a leader transfer. */
   #waiting: WaitingProposals | undefined;
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
-  /** The term in which a transferring leader last refused a forwarded proposal, and the latest end of that transfer. */
+  /** The term in which a transferring leader last refused a forwarded proposal, and the time by which that transfer must end. */
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
   #nextCheckMs: TimeMs = 0;
 
@@ -181,7 +181,7 @@ export class RequestTracker implements RequestCounts {
     return replicaId === this.#owner.replicaId && incarnation === this.#ports.incarnation;
   }
 
-  /** The reason for refusing these commands whatever the load is, or undefined. */
+  /** The reason for refusing these commands regardless of the load, or undefined. */
   refusal(commands: readonly Uint8Array[]): OpError | undefined {
     // As with reads, the first proposal of the queue has passed this check.
     const missing = this.queue.waits ? undefined : this.#dataMissing;
@@ -201,7 +201,7 @@ export class RequestTracker implements RequestCounts {
     const { size } = this.proposals;
     const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
     if (!isQueueFull && size + commands.length <= LIMITS.pendingRequestsMax) return undefined;
-    // The rejections of a stalled or slow replica are no overload: the masters must replace it.
+    // Rejections by a stalled or slow replica do not count as overload, because the masters must replace that replica.
     if (this.#owner.trouble === undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
     return new OpError("DL_ERR_SYSTEM_BUSY", isQueueFull ? "the queue is full" : `${size} requests are open`);
   }
@@ -214,8 +214,8 @@ export class RequestTracker implements RequestCounts {
   }
 
   /**
-   * A new member knows its leader before it has any data, and could only answer when the data has arrived. Other
-   * members can answer at once, so the client should try one of them.
+   * A new member knows its leader before it has any data, and could only answer when the data has arrived. Other members can
+   * answer immediately, so the client should try one of them.
    */
   get #dataMissing(): OpError | undefined {
     const { raft, replicaId } = this.#owner;
@@ -262,7 +262,7 @@ export class RequestTracker implements RequestCounts {
     this.#waiting.add(proposal, sequence, count);
   }
 
-  /** True if a new proposal would meet a leader transfer, or could overtake one that will be submitted again. */
+  /** True if a new proposal would run into a leader transfer, or could overtake a proposal that will be submitted again. */
   #mustWait(nowMs: TimeMs): boolean {
     const { raft } = this.#owner;
     if (raft.isChangingLeader(nowMs)) return true;
@@ -306,7 +306,7 @@ export class RequestTracker implements RequestCounts {
     if (raft.leaderId === 0) return true;
     // A follower is not told when its leader abandons a transfer, but no transfer outlasts an election timeout.
     if (this.#remoteTransfer?.term === raft.term && nowMs < this.#remoteTransfer.endMs) return false;
-    // The proposals in flight may still come back, and some of them are older than those that wait.
+    // The proposals in flight may still be dropped and submitted again, and some of them are older than the waiting ones.
     return !this.proposals.hasResubmittable;
   }
 
@@ -400,7 +400,8 @@ export class RequestTracker implements RequestCounts {
       reads.drop(firstKey.sequence, error, isLeaderChange);
       if (isLeaderChange && reads.queued > 0) this.#areReadsWaiting = true;
     } else if (reason === "transferring" || reason === "leaderChanged") {
-      // A refusal can arrive after the next leader is known. Only one of the current term says anything about it.
+      // A refusal can arrive after the next leader is known. Only a refusal from the current term shows that this leader is
+      // transferring.
       const term = this.#handed.termOf(firstKey.sequence);
       if (term === this.#owner.raft.term && this.#owner.raft.role !== "leader")
         this.#remoteTransfer = { term, endMs: nowMs + this.#owner.electionTimeoutMs };

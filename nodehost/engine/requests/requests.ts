@@ -81,7 +81,7 @@ export class RequestState {
   resubmittable: QueuedProposal | undefined;
   /** @internal See `ProposalOptions`. */
   onlyDeletes = false;
-  /** @internal Set if the promises of a refused request resolve only then (api/refusal-pace.ts). */
+  /** @internal If set, the promises of a refused request resolve only after this promise does (api/refusal-pace.ts). */
   toldAfter: Promise<void> | undefined;
   #outcome: RequestResult | undefined;
   /** A list only if there are several listeners, which is rare. */

@@ -52,7 +52,7 @@ export class WaitingProposals {
     entry.sequence = Math.min(entry.sequence, sequence);
     entry.count += count;
     this.#count += count;
-    // Canceling the request has no effect on the shard again.
+    // None of its commands is in a log, so canceling the request is once more certain to have no effect on the shard.
     if (entry.count === request.count) request.handedOver = false;
   }
 
