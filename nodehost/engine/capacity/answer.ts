@@ -3,8 +3,8 @@
  * measure. The same answer decides about proposals, calls of objects, leader handovers, entries from other leaders, and
  * reports.
  *
- * The strictest row decides, and among equals the first. One exception: objects that may only delete do so however long
- * the log is, because deleting is the way out.
+ * The strictest row decides, and among equally strict rows the first. One exception: objects that are limited to deletions
+ * may delete however long the log is, because deleting is what ends the shortage.
  */
 import type { Accepts, RefusalCause } from "../../../shared/types/capacity.js";
 

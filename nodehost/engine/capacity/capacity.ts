@@ -1,6 +1,6 @@
 /**
- * The one owner of the question whether a replica may write. It collects the shortages of a replica from the monitors,
- * asks the table (answer.ts), and carries the answer out: errors for callers, handovers, and dropped entries.
+ * The only place that decides whether a replica may write. It collects the replica's shortages from the monitors, looks
+ * them up in the table (answer.ts), and acts on the answer: errors for callers, handovers, and dropped entries.
  *
  * Invariant: the answer decides only what is proposed. Replicas with different disks and heaps apply the same entries.
  */
@@ -47,9 +47,9 @@ export class Capacity {
   readonly #held: Counter;
   #wasDiskFull = false;
   #reserve: ReserveState = "whole";
-  /** The replicas that have refused a write of objects since the disk is full, and the time of their next handover. */
+  /** The replicas that have refused an object write since the disk became full, and the time of their next handover. */
   readonly #refusing = new Map<HostedReplica, TimeMs>();
-  /** The last error of that kind is reused, because every waiting task asks again and again. */
+  /** The last "only deletions" error. It is reused, because every waiting task asks for it repeatedly. */
   #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
 
   constructor(parts: CapacityParts) {
@@ -103,7 +103,7 @@ export class Capacity {
     return answerOf(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
-  /** For the objects of a replica that runs. */
+  /** The capacity interface for the objects of a running replica. */
   of(shardId: ShardId): ShardCapacity {
     const replica = defined(this.#parts.replicas.get(shardId), `the replica of shard ${shardId}`);
     return {
@@ -144,7 +144,7 @@ export class Capacity {
     return passes ? undefined : this.#refuse(replica, answer);
   }
 
-  /** Counts a request as in flight, or returns false if it must wait. Objects have asked `hasRoom` before. */
+  /** Counts a request as in flight, or returns false if it must wait. Objects have already checked `hasRoom`. */
   reserve(replica: HostedReplica, request: RequestState, bytes: number): boolean {
     if (machineOf(replica)[ONLY_DELETES] === undefined) {
       this.writes.requeue(replica);
@@ -161,7 +161,10 @@ export class Capacity {
     return hasRoom;
   }
 
-  /** Returns the error for a write that the answer does not accept. A leader looks for a voter with room. */
+  /**
+   * Returns the error for a write that the answer does not accept. A leader also looks for a voter with free space to hand
+   * over to.
+   */
   #refuse(replica: HostedReplica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;
     assert(answer.accepts !== "all", "a refused write has a shortage");
@@ -176,7 +179,7 @@ export class Capacity {
     return this.#onlyDeletionsError(replica);
   }
 
-  /** Removes the messages whose entries are not taken. To their leaders these look lost, and are sent again. */
+  /** Drops the messages whose entries cannot be accepted. Their leaders treat them as lost, and send them again. */
   admit(messages: readonly WireMessage[]): readonly WireMessage[] {
     const { wal, replicas } = this.#parts;
     if (wal.room === "ample" && !this.#log.isShort) return messages;

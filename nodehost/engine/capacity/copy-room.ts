@@ -25,7 +25,7 @@ export class CopyRoom {
   /** Free space at the last poll of the disk, minus the bytes received since. */
   #roomBytes = Number.POSITIVE_INFINITY;
 
-  /** `giveUp` stops a replica, and reports it with this error as its fault. */
+  /** `giveUp` stops a replica, and reports the given error as its fault. */
   constructor(giveUp: (replica: HostedReplica, error: OpError) => void) {
     this.#giveUp = giveUp;
   }

@@ -3,11 +3,11 @@
  * other members while it is full, because every replica has to store what a shard accepts. Needs no master.
  *
  * Invariants:
- * - A heap counts as full only by a measurement after a garbage collection. Estimates decide when to collect, and keep
- *   reports current.
- * - Decoded objects use only heap that nothing else needs. They never make a heap full, in reports either.
+ * - A heap counts as full only if it is measured as full after a garbage collection. Estimates decide when to collect, and
+ *   keep reports current.
+ * - Decoded objects use only heap that nothing else needs. They never make a heap count as full, not even in reports.
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
- * - No member is stopped or held up. Only new writes are refused, and new replicas that have no vote yet.
+ * - No member is stopped or delayed. Only new writes, and new replicas that have no vote yet, are refused.
  */
 import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -43,9 +43,9 @@ const TELL_MS = 1_000;
  * block writes.
  */
 const PEER_FULL_MS = 15_000;
-/** A new replica is abandoned only if the heap has grown by this share since its start. */
+/** A new replica is abandoned only if the heap has grown by this share of its limit since the replica started. */
 const GROWTH_SHARE = 1 / 32;
-/** The warning is repeated after the heap was this far below its threshold. */
+/** The warning is logged again only after the heap use has fallen this far below the warning threshold. */
 const WARNING_GAP = 0.05;
 /**
  * Heap bytes of a custom state machine per byte of its snapshot: the assumption without a measurement, and the upper
@@ -77,7 +77,7 @@ const RAISE = {
 interface NewReplica {
   readonly replicaId: ReplicaId;
   readonly liveBytesBefore: number;
-  /** Ends a start that restores a snapshot. */
+  /** Aborts a replica start that is restoring a snapshot. */
   readonly start: AbortController;
 }
 
@@ -100,7 +100,7 @@ export interface FullHost {
   readonly limit: Limit;
   /** Empty for this host. */
   readonly peerId: HostId;
-  /** Shared, because tasks that wait ask for it again and again. */
+  /** The error is shared, because waiting tasks ask for it repeatedly. */
   readonly error: OpError;
 }
 
@@ -172,7 +172,7 @@ export class HeapMonitor {
 
   // Writes.
 
-  /** Any member with data whose heap is full. Undefined for a state machine that cannot tell what its commands do. */
+  /** Returns any member with data whose heap is full. Undefined for a state machine that cannot tell what its commands do. */
   fullOf(replica: HostedReplica): FullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
     if (userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
@@ -313,9 +313,9 @@ export class HeapMonitor {
   }
 
   /**
-   * Sets the budget of writes by the estimate, and asks for a collection if that contradicts the last measurement. V8
-   * collects only when half of the remaining heap is used, so it would never collect in a process that is idle because
-   * it refuses writes.
+   * Sets the write budget from the estimate, and requests a collection if the estimate contradicts the last measurement. V8
+   * collects only when half of the remaining heap is used, so it would never collect in a process that is idle because it
+   * refuses writes.
    */
   #review(nowMs: TimeMs, hasWritten: boolean): void {
     this.#tidyCaches();
@@ -330,7 +330,7 @@ export class HeapMonitor {
     const isOvertaken = isDoubtful && !isFull && liveBytes >= UNDER_WAY.heldFrom * this.limitBytes;
     this.#writeBytesMax = isOvertaken && this.#heap?.collect !== undefined ? 0 : this.#budgetAt(liveBytes);
     this.#writtenBytes = 0;
-    // Each host may be behind on the shards of the others, so that no heap shows all that was accepted.
+    // Each host may lag on the shards that the others lead, so no host's heap reflects all accepted writes yet.
     const { comingBytes } = data;
     this.#isSpokenFor =
       comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_SHARES.full * this.limitBytes;
@@ -345,7 +345,7 @@ export class HeapMonitor {
     this.#forgetMembers();
     this.#shareOut(usedBytes - cacheBytes);
     const data = this.#sum();
-    // Values of several sizes fill each other's gaps, which the pages show.
+    // Values of different sizes fill each other's gaps, so the size of V8's pages caps the estimate of the gaps.
     const takenBytes = Math.max(usedBytes, Math.min(usedBytes + data.gapBytes, this.#pageBytes()));
     this.#liveBytes = Math.max(takenBytes - cacheBytes, Math.min(takenBytes, this.#baseBytes + data.ownBytes));
     this.#dataBytes = data.bytes;
@@ -405,7 +405,7 @@ export class HeapMonitor {
     return liveBytes >= HEAP_SHARES.full * this.limitBytes && ownBytes >= HEAP_SHARES.data * this.limitBytes;
   }
 
-  /** The last measurement, with what the shards have gained or lost since. */
+  /** The last measurement, adjusted by how much the shards' data has grown or shrunk since. */
   #estimate(data: Data): number {
     const bytes = this.#liveBytes + data.bytes - this.#dataBytes;
     const usedBytes = this.#heap?.usedBytes?.() ?? bytes;
@@ -504,7 +504,7 @@ function userOf({ rsm: { machine, onDisk } }: HostedReplica): HeapUser | undefin
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }
 
-/** Undefined for a state machine of an application in this heap, which gives no estimate. */
+/** Undefined for a custom state machine in this heap, because it gives no estimate. */
 function ownBytesOf(replica: HostedReplica): number | undefined {
   const user = userOf(replica);
   if (user === undefined) return 0;

@@ -1,6 +1,6 @@
 /**
- * The proposals of one replica that wait in front of the log, so that a burst is delayed and not rejected. They wait for
- * the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A held proposal has not
+ * The proposals of one replica that wait before they enter the log, so that a burst is delayed and not rejected. They wait
+ * for the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A held proposal has not
  * reached the log, so every failure here has the outcome `rejected`.
  *
  * Invariant: proposals leave in the order of their arrival.
@@ -23,10 +23,10 @@ export type Proposal = Omit<QueuedProposal, "firstSequence">;
  */
 export type Obstacle = "memory" | "backlog" | "stall";
 
-/** Passes a proposal on, or returns why it cannot be. */
+/** Submits a proposal, or returns the error or obstacle that prevents it. */
 type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | Obstacle | undefined;
 
-/** Behind a short log, the held proposals may also take the memory that a long log would have been allowed. */
+/** The log window keeps the log short, so held proposals may also use the memory that a long log would have been allowed. */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
 export class HeldProposals {

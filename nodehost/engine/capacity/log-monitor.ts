@@ -92,7 +92,7 @@ export class LogMonitor {
     return this.#failures.get(replica)?.isFull === true ? pushed(shortages, "snapshotRefused") : shortages;
   }
 
-  /** The error for the writes of a replica that is short of log space. */
+  /** The error for the writes of a replica that lacks log space. */
   errorOf(replica: HostedReplica): OpError {
     const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
     return new OpError(

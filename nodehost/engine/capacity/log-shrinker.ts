@@ -13,7 +13,7 @@ const MIB = 1024 * 1024;
 /** A segment takes at most this share of the disk space that is available to the log. */
 const SEGMENT_SHARE = 1 / 16;
 const SEGMENT_BYTES_MIN = MIB;
-/** The length of the segment that is left after a request. */
+/** The segment size to which the log shrinks after a request. */
 const REQUESTED_BYTES = 8 * MIB;
 /**
  * A log of this many short segments cannot shrink further: one is being written, one is preallocated, and one has just
@@ -80,7 +80,7 @@ export class LogShrinker {
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
     this.#isRunning = true;
-    // First, so that the records of the snapshots go to a segment that stays.
+    // Shrink before taking the snapshots, so that their records go to a segment that is kept.
     await logDb.shrink?.(segmentBytes).catch(note);
     for (const holder of [...(logDb.use?.().holders() ?? [])])
       if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);

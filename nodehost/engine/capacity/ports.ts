@@ -1,4 +1,4 @@
-/** What this folder needs of the engine and of its replicas. */
+/** The interfaces that this folder needs from the engine and its replicas. */
 import type { OpError } from "../../../shared/errors.js";
 import type { CallTime } from "../../../shared/types/capacity.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
@@ -8,7 +8,7 @@ import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 
-/** `Replica` of replica.ts has the meaning of each field. */
+/** See `Replica` in replica.ts for the meaning of each field. */
 export interface HostedReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;

@@ -1,11 +1,14 @@
 /**
- * Judges whether the Uint8Arrays of shards bring the process near the memory of its container or machine. Their bytes
- * lie outside of V8's heap, so its limit does not bound them.
+ * Detects when the shards' Uint8Arrays bring the process close to the memory limit of its container or machine. Their bytes
+ * are outside of V8's heap, so the heap limit does not bound them.
  */
 import type { Heap } from "../../../shared/env/env.js";
 import { HEAP_SHARES } from "../../../shared/types/heap.js";
 
-/** With a smaller share of the memory, those bytes are not what fills it, and refusing them would not save the process. */
+/**
+ * Below this share of the memory limit, the Uint8Arrays are not what fills the memory, and refusing writes would not save the
+ * process.
+ */
 const OUTSIDE_SHARE = 0.1;
 
 export class ProcessMemory {
@@ -24,7 +27,7 @@ export class ProcessMemory {
     return this.usedBytes / this.limitBytes;
   }
 
-  /** `outsideBytes` adds up the shards. It is called only if the memory is nearly full. */
+  /** `outsideBytes` sums the off-heap bytes of all shards. It is called only if the memory is nearly full. */
   measure(outsideBytes: () => number): void {
     const residentBytes = this.#heap?.process?.residentBytes() ?? 0;
     const bytes = residentBytes < HEAP_SHARES.nearlyFull * this.limitBytes ? 0 : outsideBytes();

@@ -1,9 +1,9 @@
 /**
- * Bounds the bytes of the writes that are under way on a host: proposed, and not applied yet. They reach the heap before
- * any measurement can refuse them, so without a bound a burst of large writes ends the process.
+ * Bounds the bytes of the writes in flight on a host: proposed, but not applied yet. They reach the heap before any
+ * measurement can refuse them, so without a bound a burst of large writes would crash the process.
  *
- * A replica may have as much under way as is still free, so the largest users are held back first. Small writes of a
- * replica that has little under way pass until twice the budget is used.
+ * A replica may have as many bytes in flight as the budget still has free, so the largest users are held back first. Small
+ * writes of a replica that has little in flight are accepted until twice the budget is used.
  */
 import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
@@ -13,9 +13,9 @@ import type { HostedReplica } from "./ports.js";
 const COUNTED_BYTES_MIN = 4 * 1024;
 
 export interface BudgetSource {
-  /** The budget of the host at present. 0 holds back all writes. */
+  /** The host's current budget. 0 holds back all writes. */
   readonly writeBytesMax: number;
-  /** True holds back all but the small writes. */
+  /** If true, all writes except small ones are held back. */
   readonly isSpokenFor: boolean;
   /** Called when counted writes have ended, and may have made the heap grow. */
   onWritten(bytes: number): void;
@@ -40,7 +40,7 @@ export class WriteBudget {
     return this.#bytes;
   }
 
-  /** A write may exceed the budget by its own size, so that no write is too large for ever. */
+  /** A write may exceed the budget by its own size, so that no write is permanently too large. */
   hasRoom(replica: HostedReplica, bytes: number): boolean {
     const { writeBytesMax, isSpokenFor } = this.#source;
     // A request that has timed out is no longer counted, but its entry may still be applied.
@@ -61,7 +61,7 @@ export class WriteBudget {
     });
   }
 
-  /** Calls `resume` whenever there may be room, in this budget or in the log, until `resume` returns false. */
+  /** Calls `resume` whenever there may be free capacity, in this budget or in the log, until `resume` returns false. */
   wait(replica: HostedReplica, resume: () => boolean): void {
     this.#waiting.set(replica, resume);
   }
