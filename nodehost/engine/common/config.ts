@@ -30,7 +30,7 @@ export const SNAPSHOT_DEFAULTS = { snapshotEntries: 10_000, compactionOverhead: 
 type SnapshotSetting = keyof typeof SNAPSHOT_DEFAULTS;
 const SNAPSHOT_SETTINGS: readonly SnapshotSetting[] = ["snapshotEntries", "compactionOverhead"];
 
-/** It is also stored, as JSON in the replica's bootstrap record. */
+/** The complete configuration. It is also stored as JSON in the replica's bootstrap record. */
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
   /** The settings that the user has explicitly set to their default value. Absent if there are none. */
@@ -53,7 +53,7 @@ export function asGiven(full: MaybeFull): ReplicaConfig {
 
 /** Fills in defaults and checks every field. DL_ERR_INVALID_CONFIG names the field, its value and the valid values. */
 export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
-  // Masters send both numbers, whether an operator gave them or not.
+  // Masters always send both settings, whether or not an operator specified them.
   const givenDefaults = SNAPSHOT_SETTINGS.filter((name) => !config.managed && config[name] === SNAPSHOT_DEFAULTS[name]);
   const full: FullReplicaConfig = {
     shardId: config.shardId,

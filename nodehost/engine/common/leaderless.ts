@@ -1,7 +1,7 @@
 /**
  * Explains why a shard has no leader: which votes are missing, or that the members use an outdated address of this
- * host. The core knows which members answer its campaigns, and the host knows which hosts are silent. Only for people,
- * in `waiting` of reports, in errors, in the log and in a metric; no decision depends on it.
+ * host. The core knows which members answer its campaigns, and the host knows which hosts are silent. The result is only
+ * diagnostic: it appears in `waiting` of reports, in errors, in the log and in a metric, and no decision depends on it.
  */
 import type { Gauge, Logger, Metrics } from "../../../shared/env/env.js";
 import {

@@ -1,12 +1,12 @@
 /**
- * Limits the time that commands spend in the log. A command cannot be taken out of the log, so a backlog must wait in
- * front of it, where commands can still be rejected without effect. The only signal is how long entries take, whatever
- * the cause is: the disk, a link, or the state machine. Each replica has a window for the way from proposal to answer,
- * and each host has one for the writes to its log, which all its shards share.
+ * Limits the time that commands spend in the log. A command cannot be taken out of the log, so a backlog must wait before
+ * the log, where commands can still be rejected without effect. The only signal is the latency of entries, whatever its
+ * cause: the disk, a link, or the state machine. Each replica has a window that covers the time from proposal to answer, and
+ * each host has one for the writes to its log, which all its shards share.
  *
- * A long delay can be a queue or a distance, such as a slow flush. Holding commands back shortens only a queue, and over
- * a distance it would cost throughput. So the window knows the base delay, which entries need without a queue, and
- * limits nothing until entries take several times as long.
+ * A long delay can come from queueing or from a fixed latency, such as a slow flush. Holding commands back shortens only a
+ * queue; with a fixed latency it would just cost throughput. So the window tracks the base delay, which entries need without
+ * a queue, and limits nothing until entries take several times as long.
  *
  * Invariants:
  * - An empty log accepts any command, so none is too large.
@@ -15,29 +15,39 @@
 import type { CallTime } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
-/** The time that a queue in the log may take. It keeps heartbeats, membership changes and other shards responsive. */
+/** The target queueing delay in the log. It keeps heartbeats, membership changes and other shards responsive. */
 const TARGET_MS = 1_000;
 /** A caller with a short timeout is held back after this share of it, but never because of a delay below `DELAY_MS_MIN`. */
 const TIMEOUT_SHARE = 1 / 4;
 const DELAY_MS_MIN = 100;
-/** An entry waits for the flush in progress and for its own, so up to twice the base delay is no queue yet. */
+/** An entry waits for the flush in progress and for its own flush, so up to twice the base delay does not indicate a queue. */
 const QUEUE_FACTOR = 4;
-/** With fewer base delays in the log, the bottleneck would be idle while entries and answers travel. */
+/**
+ * The log should hold this many base delays of work. With less, the bottleneck would be idle while entries and answers are in
+ * transit.
+ */
 const PIPELINE_FACTOR = 2.5;
-/** If each batch has a fixed cost, such as a flush, a log of this many times that cost loses 5 % of the throughput. */
+/**
+ * If each batch has a fixed cost, such as a flush, a log that holds this many times that cost in work loses 5 % of the
+ * throughput.
+ */
 const BATCHING_FACTOR = 40;
-/** The log may need this share of the time that a caller has left. The rest covers errors of the estimate. */
+/** The log may take up to this share of a caller's remaining time. The rest is a margin for errors in the estimate. */
 const SAFE_SHARE = 0.8;
 /**
- * The backlog is more than a burst once a caller has waited for `beginsFrom` of its timeout. The limit is then stricter,
- * and stays until no caller has waited for `lastsFrom` during that many `timeouts`, or during `msMax`.
+ * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout. The
+ * limit is then stricter. The overload ends when no caller has waited for the fraction `lastsFrom` for a period of `timeouts`
+ * timeouts, but at most `msMax`.
  */
 const OVERLOAD = { beginsFrom: 0.7, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 };
-/** Growth of the limit per round trip. Storage that buffers writes is very fast until its buffer is full. */
+/**
+ * Maximum growth factor of the limit per round trip, because storage that buffers writes is very fast only until its buffer
+ * is full.
+ */
 const GROWTH_MAX = 3;
 /** For the same reason, the limit follows the mean throughput of this period under overload. */
 const MEAN_MS = 4_000;
-/** A queue keeps the throughput at its maximum. If it falls by this factor, the delay is not that of a queue. */
+/** A queue keeps the throughput at its maximum. If the throughput falls by this factor, the delay is not caused by queueing. */
 const THROUGHPUT_DROP = 4;
 
 /** Entries that entered the log together. */
@@ -58,10 +68,10 @@ export class LogWindow {
   #size = 0;
   /** The size of the accepted commands that will enter in the next turn. */
   #reserved = 0;
-  /** The last measurement: the log worked off `#measuredSize` in `#measuredMs`. */
+  /** The last measurement: the log processed `#measuredSize` in `#measuredMs`. */
   #measuredSize = 0;
   #measuredMs = 1;
-  /** The same over about `MEAN_MS` in which the log was not empty. */
+  /** The same values as a moving average over about `MEAN_MS` of the time in which the log was not empty. */
   #meanSize = 0;
   #meanMs = 1;
   /** The base delay, and the size of the log when it was measured. */
@@ -160,13 +170,13 @@ export class LogWindow {
     return hasRefused;
   }
 
-  /** Removes the batches in this range of positions, which will never be done. They are no measurement. */
+  /** Removes the batches in this range of positions, which will never complete. They do not count as a measurement. */
   forget(first: number, last: number): void {
     this.#batches = this.#batches.filter(({ position }) => position < first || position > last);
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** True if the limit must begin, when the oldest entry has been in the log for `delayMs`. */
+  /** True if limiting must begin, given that the oldest entry has been in the log for `delayMs`. */
   #hasQueue(delayMs: number, timeoutMs: number): boolean {
     // Under a steep overload, the log is far too long by the time that its oldest entry is late.
     if (delayMs >= PIPELINE_FACTOR * this.#baseMs && this.#size / this.#bestPerMs >= timeoutMs / 2) return true;
@@ -174,7 +184,7 @@ export class LogWindow {
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
-  /** How long the log should be for a caller with this much time left. */
+  /** The desired length of the log, in milliseconds of work, for a caller with this much time left. */
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
     // The rest of the base delay was the work on the entries themselves, which larger batches do not save.
     const perBatchMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
@@ -209,7 +219,7 @@ export class LogWindow {
       this.#baseMs = hasBaseRisen && !hasThroughputDropped ? Math.min(delayMs, 2 * flushMs) : delayMs;
       this.#baseSize = ahead;
     }
-    // The limit began because this batch was slow, and now that turns out to be the new base delay.
+    // Limiting began because this batch was slow, but its delay has turned out to be the new base delay, so stop limiting.
     if (hasBaseRisen && enteredMs < this.#limitsFromMs) this.#limitsUntilMs = Number.NEGATIVE_INFINITY;
   }
 }

@@ -1,4 +1,4 @@
-/** Interface to the host's durable memory of the replicas on other hosts. */
+/** Interface to the host's durable records about the replicas on other hosts. */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { DataSetId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 

@@ -7,7 +7,7 @@ import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ClientDelay } from "./client-delay.js";
 
-/** Pause after a whole chunk, as a multiple of the delay of clients. */
+/** The pause after a full-size chunk, as a multiple of the extra latency that clients see. */
 const DELAY_REST = 4;
 /** Delayed clients slow a transfer down by this factor at most, because a shard that lacks a replica is at risk. */
 const SLOWDOWN_MAX = 8;

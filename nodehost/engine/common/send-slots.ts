@@ -11,7 +11,10 @@ import { LIMITS } from "../../../shared/limits.js";
  * that hang before they send anything.
  */
 const WAIT_MS_MAX = 10_000;
-/** A slot stays unused for this long after a busy receiver, or the whole queue would fail against that receiver. */
+/**
+ * After a receiver reports that it is busy, the slot stays unused for this long. Otherwise the whole queue would fail against
+ * it.
+ */
 const BUSY_PAUSE_MS = 100;
 
 export class SendSlots {

@@ -14,15 +14,15 @@ import type { HasRoom, LogRoom } from "../../logdb/types.js";
 import { LogWindow } from "./log-window.js";
 
 export interface AppendOptions {
-  /** Called instead of `durable` if the append failed for good, or if `refuseWhenFull` applies. */
+  /** Called instead of `durable` if the append failed permanently, or if `refuseWhenFull` applies. */
   readonly failed?: (error: unknown) => void;
   /** If the disk is full, drop this update instead of keeping it for later. Nothing of it is written then. */
   readonly refuseWhenFull?: boolean;
 }
 
 /**
- * An append takes no further replica once its entries have this size. Each replica bounds its own entries, but those of
- * all together could exceed the largest frame of the log.
+ * An append accepts no more replicas once its entries reach this size. Each replica bounds its own entries, but the entries
+ * of all replicas together could exceed the log's maximum frame size.
  */
 export const APPEND_BYTES = 32 * 1024 * 1024;
 
@@ -89,7 +89,10 @@ class Waiting implements ReplicaKey {
 /** The updates of one append, by replica, in the order in which replicas came. */
 class Batch {
   readonly list: Waiting[] = [];
-  /** When this batch is durable, so is everything up to this position of the window. 0 if it is only a part. */
+  /**
+   * When this batch is durable, so is everything up to this position of the window. 0 if it holds only some of the waiting
+   * updates.
+   */
   position = 0;
   readonly #shards = new Map<ShardId, Waiting>();
 
@@ -117,7 +120,7 @@ class Batch {
     waiting.laterAsked = [...(waiting.laterAsked ?? []), ...later.asked];
   }
 
-  /** Removes and returns the replicas that are too much for one append. Only `list` is of use afterwards. */
+  /** Removes and returns the replicas that do not fit into one append. Afterwards only `list` of this batch is valid. */
   cut(): Batch {
     const rest = new Batch();
     let bytes = 0;
@@ -208,7 +211,8 @@ export class WalQueue {
 
   /**
    * `onError` is called once, when an append has failed for any reason other than a full disk. `onSettled` is called
-   * after each append, when its replicas have been notified. It learns whether commands wait for room in `window`.
+   * after each append, when its replicas have been notified. Its argument says whether commands wait for capacity in
+   * `window`.
    */
   constructor(
     logDb: Pick<LogDb, "append"> & HasRoom,
@@ -293,7 +297,7 @@ export class WalQueue {
     this.#write(batch, true);
   }
 
-  /** `isRegular` is false for the batch of `#writeSmall`, whose success does not show that the disk has room. */
+  /** `isRegular` is false for the batch of `#writeSmall`, whose success does not show that the disk has free space. */
   #write(batch: Batch, isRegular: boolean): void {
     this.#inFlight = true;
     this.#logDb.append(batch.updates()).then(
