@@ -40,8 +40,8 @@ import { type RestoreOwner, Restorer } from "./snapshots/snapshot-restorer.js";
 import { Snapshotter } from "./snapshots/snapshotter.js";
 
 /**
- * A caller that waits only for the commit does not wait for `update`. It is held back like the others only when this many
- * commands are not applied yet, which bounds the backlog of the state machine.
+ * A caller that waits only for the commit does not wait for `update`. Its proposals are held back like other proposals only
+ * once this many commands are unapplied, which bounds the backlog of the state machine.
  */
 const UNAPPLIED_COMMANDS_FREE = 1024;
 
@@ -105,7 +105,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
   onStateChange: (() => void) | undefined;
-  /** Called when it may have begun or ceased to be a leader that has caught up. Set only for apps with `whileLeader`. */
+  /**
+   * Called when this replica may have become, or ceased to be, a leader that has caught up. Set only for apps with
+   * `whileLeader`.
+   */
   onLeadershipChange: (() => void) | undefined;
   readonly #ports: TurnPorts;
   readonly #routes: Routes;
@@ -175,7 +178,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#requests?.proposals.size ?? 0;
   }
 
-  /** True while proposals wait in front of the log. */
+  /** True while proposals are held back before they enter the log. */
   get isHoldingBack(): boolean {
     return this.#held !== undefined && this.#held.size > 0;
   }
@@ -219,7 +222,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.trouble?.kind === "stalled";
   }
 
-  /** True if its state machine is damaged, and leaves the calls to the other replicas. */
+  /** True if the state machine is damaged, so that this replica leaves the calls to the other replicas. */
   get yields(): boolean {
     return this.trouble?.kind === "damaged" && this.trouble.servesOn !== true;
   }
@@ -238,7 +241,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.working ? this.#ports.capacity.refusalOf(this) : undefined;
   }
 
-  /** True while the state machine cannot follow the log, because it or the snapshot that it needs has no room. */
+  /**
+   * True while the state machine cannot follow the log, because there is no space for its data or for the snapshot that it
+   * needs.
+   */
   get isStateStuck(): boolean {
     return this.rsm.lacksRoom || this.snapshotter.refusedIndex > this.raft.commit;
   }
@@ -267,7 +273,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#ports.ready(this);
   }
 
-  /** Reduces a quiesced replica without open requests to a row of numbers. The next input restores what it needs. */
+  /** Reduces a quiesced replica without open requests to a few numbers, to save memory. The next input restores what it needs. */
   pack(): void {
     if (this.scheduled || this.#requests?.idle === false || !this.raft.pack()) return;
     if (this.trouble === undefined) this.applyDelay = undefined;
@@ -277,13 +283,13 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#requests = undefined;
   }
 
-  /** The host is being drained of leaders, or not any more. */
+  /** Sets whether leaders are being moved off this host. */
   setDrained(isDrained: boolean): void {
     this.#isDrained = isDrained;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
   }
 
-  /** On while it is not ready to lead, and another voter is; see applying/unready-case.ts. */
+  /** Avoids the leadership while this replica is not ready to lead and another voter is; see applying/unready-case.ts. */
   deferToReady(isOn: boolean): void {
     if (isOn === this.#defersToReady || !this.working) return;
     this.#defersToReady = isOn;
@@ -291,7 +297,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
-  /** A stall ends the open requests of remote callers, so that they turn to another replica. */
+  /** A stall fails the open requests of remote callers, so that they try another replica. */
   setTrouble(trouble: ApplyTrouble | undefined): void {
     this.trouble = trouble;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
@@ -299,7 +305,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
-  /** The error for callers who can turn to another replica, while this one is stalled or yields. */
+  /** The error for callers that can try another replica, while this replica is stalled or `yields`. */
   stalledError(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
   }
@@ -347,11 +353,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return undefined;
   }
 
-  /** False while the log is so busy that this much more would stay in it for too long. */
+  /** False while the log is so busy that these additional commands would wait in it for too long. */
   fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker;
     if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow;
-    // A shard with nothing in the log may pass the shards that have filled the host's window.
+    // A shard with nothing in flight in the log may overtake the shards that have filled the host's window.
     return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow;
   }
 
@@ -360,14 +366,14 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.shardId === 0 || this.raft.leaderId === 0;
   }
 
-  /** Reserves the room for a proposal, or returns what it must wait for. */
+  /** Reserves capacity for a proposal, or returns what the proposal must wait for. */
   #admit(request: RequestState, type: EntryType, commands: readonly Uint8Array[], nowMs: TimeMs): Obstacle | undefined {
     if (type !== EntryType.Application) return undefined;
     const { capacity, wal } = this.#ports;
     const { window, proposals } = this.#tracker;
     let bytes = 0;
     for (const command of commands) bytes += command.length;
-    // The commands of objects have run already, and have asked before that.
+    // Object commands have already run, and the executor checked the window before it ran them.
     if (!this.holdsObjects) {
       const waitsForUpdate = !request.notifyCommit || proposals.size >= UNAPPLIED_COMMANDS_FREE;
       const fits = waitsForUpdate
@@ -422,15 +428,18 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return undefined;
   }
 
-  /** A stall may end, so callers in this process wait for it. Entries that the machine does not see need no sound data. */
+  /**
+   * A stall may end, so callers in this process wait it out. Entries that never reach the state machine are accepted even if
+   * its data is damaged.
+   */
   #isTurnedAway({ isRemote }: RequestState, type: EntryType = EntryType.Application): boolean {
     if (this.yields) return type === EntryType.Application || this.rsm.isHalted === true;
     return isRemote && this.isStalled;
   }
 
   /**
-   * Fails the reads that wait for entries which a full disk or log keeps from this replica, so that their callers go to another
-   * one at once. Reads of what it has go on.
+   * Fails the reads that wait for entries which this replica cannot get because its disk or log is full, so that their
+   * callers try another replica immediately. Reads that need only the entries it already has continue.
    */
   #refuseStuckReads(): void {
     const { capacity, handovers } = this.#ports;
@@ -451,7 +460,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return add(this.#tracker.leading);
   }
 
-  /** The condition in `hold` is met. The replica then listens for a whole election timeout before it campaigns. */
+  /** Call it when the condition in `hold` is met. The replica then waits for a whole election timeout before it campaigns. */
   admit(nowMs: TimeMs): void {
     this.hold = "";
     this.raft.yieldElection(nowMs);
@@ -550,7 +559,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#requests?.proposals.refuse(sequence, code);
   }
 
-  /** The turn makes apply-watch.ts look at this replica. */
+  /** Requests a turn, which makes apply-watch.ts check this replica. */
   onDamaged(): void {
     const { shardId, replicaId, rsm } = this;
     this.#ports.logger.error({ shardId, replicaId, damage: rsm.damage?.what }, "the data of the replica is damaged");
@@ -736,12 +745,13 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 /** Maximum number of remembered peers outside of the membership. A peer that invents ids must not fill the memory. */
 const ROUTES_MAX = 64;
 
-/** For this long after a peer has forwarded a proposal, the peers learn each commit index at once. */
+/** For this long after a peer has forwarded a proposal, each new commit index is sent to the peers immediately. */
 const FORWARDING_MS = 1_000;
 
 /**
- * Finds the host for each message of a replica. A message that only tells a follower the commit index may wait for the
- * next one to that host, which saves a system call and a turn on both sides. It does not while callers wait on followers.
+ * Finds the host for each message of a replica. A message that only tells a follower the commit index may be delayed until
+ * the next message to that host, which saves a system call and a turn on both sides. It is not delayed while callers wait on
+ * followers.
  */
 class Routes {
   readonly #send: ReplicaPorts["send"];
@@ -749,14 +759,14 @@ class Routes {
    * Hosts of replicas that are not in the membership (yet): those from which their messages came. Created on demand.
    */
   #strangers: Map<ReplicaId, Target> | undefined;
-  /** Time of the last proposal that a peer has forwarded; undefined if that is long ago. */
+  /** When a peer last forwarded a proposal; undefined if that was more than `FORWARDING_MS` ago. */
   #forwardedMs: TimeMs | undefined;
 
   constructor(send: ReplicaPorts["send"]) {
     this.#send = send;
   }
 
-  /** Remembers the host of a sender that the membership does not place, so that replies can reach it. */
+  /** Remembers the host of a sender whose current host the membership does not list, so that replies can reach it. */
   learn(membership: Membership, { type, from: peer, lineage }: Message, hostId: Target, nowMs: TimeMs): void {
     if (type === MessageType.Propose) this.#forwardedMs = nowMs;
     else if (this.#forwardedMs !== undefined && nowMs - this.#forwardedMs > FORWARDING_MS)
