@@ -69,7 +69,7 @@ export class BackedUp {
     this.#app = app;
   }
 
-  /** With `shards`, it has the keyspace "main", with a voter on each host unless `voters` says otherwise. */
+  /** If `shards` is set, creates the keyspace "main", with a voter on each host unless `voters` says otherwise. */
   static async open(
     t: TestContext,
     { hosts = 1, shards = 0, voters = hosts, app = ACCOUNTS, hasBackupDirs = false }: Sizes,

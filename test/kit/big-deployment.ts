@@ -1,6 +1,6 @@
 /**
- * Builds in memory the state that a leading master has of a deployment of any size, with some silent hosts. For tests
- * of the dashboard and of command output.
+ * Builds, in memory, a leading master's view of a deployment of any size, with some silent hosts. For tests of the
+ * dashboard and of command output.
  */
 import { applyCommand, MasterState, type ReplicaPlace } from "../../master/db/index.js";
 import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../master/detect/index.js";

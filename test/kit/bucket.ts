@@ -25,7 +25,7 @@ export async function startBucket(t: TestContext, prefix: readonly string[] = []
   const root = await tempDir();
   const [directory, config] = [join(root, "s3", "shop-backups"), join(root, "rclone.conf")];
   mkdirSync(directory, { recursive: true });
-  // Without its cache, the server sees what a test does to the files.
+  // With its directory cache disabled, the server sees the changes that a test makes to the files.
   const flags = ["--addr", "127.0.0.1:0", "--auth-key", "key,secret", "--dir-cache-time", "0"];
   const [name = "", ...args] = [...prefix, "rclone", "serve", "s3", ...flags, join(root, "s3")];
   const env = { PATH: process.env["PATH"], HOME: root };

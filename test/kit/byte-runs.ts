@@ -1,13 +1,13 @@
 /**
- * Long runs of one byte, for the fuzzers of parsers. Random bytes never contain one, and it takes one to overflow an
- * integer of variable length or to nest a value deeply.
+ * Long runs of one byte, for the fuzzers of parsers. Random bytes never contain such a run, but one is needed to overflow a
+ * variable-length integer or to nest a value deeply.
  */
 import { fc } from "./fast-check.js";
 
-/** 0x80 continues an integer without adding to it. After 146 of these, its scale is Infinity. */
+/** 0x80 continues a varint without adding to its value. After 146 such bytes, its multiplier is Infinity. */
 const byte = fc.oneof(fc.constant(0x80), fc.constantFrom(0x00, 0x01, 0x7f, 0x81, 0xff), fc.nat(255));
 
-/** A function that puts a run into a copy of some bytes, at one place, and perhaps instead of a few of them. */
+/** Generates a function that copies some bytes and inserts a run at one position, possibly replacing a few of them. */
 export const runInserter = fc
   .record({ byte, length: fc.integer({ min: 150, max: 1_200 }), place: fc.nat(), removed: fc.nat(2) })
   .map(({ byte, length, place, removed }) => (valid: Uint8Array): Buffer => {

@@ -9,7 +9,7 @@ import { eventually } from "./wait.js";
 const KEYS = Array.from({ length: 16 }, (_, i) => `key-${i}`);
 export const LIMIT_MS = 120_000;
 
-/** `eventually` for real processes: it waits longer, and asks less often. */
+/** `eventually` for real processes: it waits longer, and polls less often. */
 export function until<T>(what: string, probe: () => Promise<T | undefined> | T | undefined): Promise<T> {
   return eventually(what, async () => (await probe()) || void (await pause(100)), LIMIT_MS);
 }

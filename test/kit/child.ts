@@ -1,4 +1,4 @@
-/** Runs a program of this repository to its end. */
+/** Runs a program of this repository until it exits. */
 import { spawn } from "node:child_process";
 
 export interface Ended {

@@ -36,7 +36,7 @@ export class Cleanup {
   }
 }
 
-/** Runs a system command to its end. If it fails, throws an error with its output. */
+/** Runs a system command until it exits. If it fails, throws an error with its output. */
 export function command(name: string, ...args: readonly string[]): string {
   const { status, stdout, stderr, error } = spawnSync(name, args, { encoding: "utf8", timeout: 120_000 });
   if (error !== undefined) throw error;

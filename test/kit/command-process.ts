@@ -1,7 +1,7 @@
 /**
  * Runs `drumline` commands one after another in this process, for tests with many short commands: starting a process
  * takes ten times as long as most of them. An answer is sent when nothing that the command opened keeps the process
- * alive, which is when a process of its own would end.
+ * alive, which is when a separate process would exit.
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { logVerbosity, setLogVerbosity } from "@grpc/grpc-js";

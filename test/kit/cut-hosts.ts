@@ -1,7 +1,7 @@
 /**
- * Three hosts in this process with a shard of kv and one of objects, and a fourth without replicas that knows the
- * registry. The registry names a TCP front for each of the three, which can drop what a client sends and gets, and
- * still pass what the fourth host does.
+ * Three hosts in this process with a kv shard and an object shard, and a fourth host without replicas that knows the
+ * registry. The registry lists a TCP proxy (`Front`) for each of the three. A proxy can block a client's traffic and still
+ * pass the traffic of the fourth host.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -24,7 +24,7 @@ import { eventually, HANG_MS } from "./wait.js";
 export const OBJECT_SHARD = 2;
 
 export class Front {
-  /** Whose bytes are held back, without an end of the connection. */
+  /** Whose traffic is held back. The connections stay open. */
   #cut: "nobody" | "clients" | "all" = "nobody";
   readonly #sockets = new Map<Socket, { readonly isClient: boolean }>();
   readonly #target: string;
@@ -122,7 +122,7 @@ export class CutHosts {
     return this.fronts[i] ?? assert.fail(`there is no host ${i}`);
   }
 
-  /** The registry of a client, whose connections the fronts know by the HTTP CONNECT with which they begin. */
+  /** Opens a client's registry. The proxies recognize its connections by the HTTP CONNECT with which they begin. */
   async registry(credentials: ClientAccess = {}): Promise<ShardRegistry> {
     const access = new Access(credentials);
     const channelOf = access.channel.bind(access);

@@ -55,9 +55,9 @@ export interface Release {
   readonly version: number;
   /** The version of the index `count`, and the divisor of its values. */
   readonly modulus: number;
-  /** It has the index `version`, a plain function whose values are new in each version. */
+  /** If true, the type has the index `version`, a plain function whose values differ in each version. */
   readonly hasPlain: boolean;
-  /** `map` converts older rows. */
+  /** If true, the collection `map` migrates older rows. */
   readonly migrates: boolean;
 }
 
@@ -186,7 +186,7 @@ export interface Subject {
   keys(): Promise<readonly string[]>;
 }
 
-/** Longer than a key of LMDB, and equal in all that it can hold. */
+/** Longer than LMDB's maximum key size, so keys with this prefix are identical in the part that LMDB can store. */
 const LONG = "€".repeat(1_000);
 const KEYS = ["", "a", "b", "\uffff", "😀", "a\u0000", `${LONG}1`, `${LONG}2`, `${LONG}3`];
 const NUMBERS = [-1e300, -2.5, -1, 0, 0.5, 1, 2, 3, 7, 40, 255, 256];
@@ -225,7 +225,7 @@ export class DataModel {
     return this.random.int(3) === 0 ? this.#pick(earlier.slice(-3)) : fresh;
   }
 
-  /** From now on the objects have this code. */
+  /** From now on the objects run the code of this release. */
   deploy(release: Release): Release {
     this.#release = release;
     const newer = this.#newer();
@@ -254,7 +254,7 @@ export class DataModel {
     return { log: rows.log.copy({ ...this.#release, migrates: false }), map: rows.map.copy(this.#release) };
   }
 
-  /** Runs programs at the same time, and compares their answers. With `isOrdered` several may share an object. */
+  /** Runs programs concurrently, and compares their answers with the model. With `isOrdered`, several may share an object. */
   async runPrograms(subject: Subject, count: number, isOrdered: boolean): Promise<void> {
     const picked = Array.from({ length: count }, () => this.#pick(isOrdered ? KEYS.slice(this.random.int(9)) : KEYS));
     const runs = (isOrdered ? picked : [...new Set(picked)]).map(async (key) => {

@@ -180,7 +180,7 @@ export class Deployment {
     await this.#hostBuses.get(i)?.close();
   }
 
-  /** Asks the running masters in order until one answers. Rejects if the call is refused for good. */
+  /** Asks the running masters in order until one answers. Rejects if the call is refused permanently. */
   call<Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent): Promise<Got> {
     return eventually("a master answers", async () => {
       for (const replicaId of this.masters.keys()) {
@@ -209,7 +209,7 @@ export class Deployment {
     return callUnary(client, method, request, PATIENT);
   }
 
-  /** The leader's status. A master that reaches no leader answers with its own knowledge, which may be old. */
+  /** The leader's status. A master that cannot reach a leader answers from its own state, which may be stale. */
   status() {
     return eventually("the leader gives the status", async () => {
       for (const replicaId of this.masters.keys()) {
@@ -234,7 +234,10 @@ export class Deployment {
     return leaderFirst.map((r) => hosts.find((h) => h.hostId === r.hostId)?.apiAddress ?? "");
   }
 
-  /** Resolves when the leading master knows of each host that others reach it. Until then it prefers other hosts. */
+  /**
+   * Resolves when the leading master knows that every host is reachable by its peers. Until then it prefers the hosts known
+   * to be reachable.
+   */
   allReached(): Promise<void> {
     return eventually("all hosts reach each other", () =>
       [...this.masters.values()].some(({ master }) => {

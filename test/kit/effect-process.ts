@@ -1,6 +1,7 @@
 /**
  * A whole deployment whose effect misbehaves after an `await`, for the tests of effects. Its arguments are a directory,
- * "start" or "wait", and a kind of misbehaviour. It prints what `done` has got and what is stopped, once nothing is left.
+ * "start" or "wait", and a kind of misbehaviour. Once no effect is left to run, it prints the notes that the effects wrote
+ * and the errors of the stopped effects.
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { open } from "../../deploy/server/index.js";
@@ -66,5 +67,5 @@ for (;;) {
   await pause(20);
 }
 await drumline.close();
-// What no effect has left behind ends the process, as ever.
+// An unhandled rejection that does not come from an effect still crashes the process.
 if (how === "leak") void Promise.reject(new Error("not of an effect"));

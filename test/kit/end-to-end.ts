@@ -23,7 +23,7 @@ export const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.met
 /** Far longer than the slowest machine needs. */
 const LIMIT_MS = 15 * 60_000;
 
-/** A limit that only ends a broken run, with a message; the result of a test never depends on the time it took. */
+/** A deadline that only ends a broken run, with a message. The result of a test never depends on the time it took. */
 export function limitOf(t: TestContext): Deadline {
   const stop = new AbortController();
   t.after(() => stop.abort());

@@ -1,6 +1,6 @@
 /**
- * A host whose objects end its process, for the tests of crashes. Its arguments are a directory, a
- * command or "wait", and a kind of ending. It prints what has run and what is stopped once no task is left to run.
+ * A host whose objects crash or hang its process, for the tests of crashes. Its arguments are a directory, a command or
+ * "wait", and a kind of failure. Once no task is left to run, it prints which tasks have run and which are stopped.
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { NodeHost } from "../../nodehost/index.js";

@@ -1,4 +1,4 @@
-/** The gRPC API of a host whose answers a test gives. */
+/** A fake of a host's gRPC API, whose answers come from the test. */
 import type { Server } from "@grpc/grpc-js";
 import { CallStreams } from "../../nodehost/grpc/call-streams.js";
 import { createRealEnv } from "../../shared/env/real-env.js";

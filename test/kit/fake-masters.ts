@@ -1,4 +1,4 @@
-/** A real MasterClient whose calls a function answers, for tests that need no masters. */
+/** A real MasterClient whose calls are answered by a function, for tests that need no masters. */
 import type { TestContext } from "node:test";
 import { MasterClient } from "../../shared/client/index.js";
 import { MasterCalls } from "../../shared/client/masters/index.js";

@@ -1,7 +1,7 @@
 import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
 import type { ObjectCalls } from "../../shared/objects/port.js";
 
-/** Makes objects that take single calls fit for `attachObjects`: they get the calls of a batch one by one. */
+/** Adapts objects that only take single calls for `attachObjects`: they get the calls of a batch one by one. */
 export function oneByOne(objects: ObjectCalls): AttachedObjects {
   return {
     call: (call, options) => objects.call(call, options),

@@ -1,4 +1,4 @@
-/** fast-check with the seed of the run. By itself it draws a new seed each time, so the gate would not repeat. */
+/** fast-check with the seed of the run. By default it draws a new seed each time, so the gate would not be reproducible. */
 import fc from "fast-check";
 import { FIRST_SEED } from "./volume.js";
 

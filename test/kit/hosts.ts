@@ -116,7 +116,10 @@ export class Hosts {
   }
 }
 
-/** An address that can be bound again after a close. The kernel may give a port that it chose to any other socket. */
+/**
+ * An address that can be bound again after it was closed. With port 0, the kernel could give the port to another socket
+ * meanwhile.
+ */
 export async function reservedAddress(): Promise<string> {
   const [port] = await freePortTriples(1);
   return `127.0.0.1:${port}`;

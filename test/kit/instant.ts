@@ -1,9 +1,9 @@
 /**
- * Ends a simulation whose time stands still. Code that keeps asking for a timer of no delay never lets a virtual clock
+ * Aborts a simulation whose clock makes no progress. Code that keeps setting zero-delay timers never lets a virtual clock
  * advance, so no limit in virtual time is reached, and the test would hang without naming its seed.
  */
 
-/** Far above what a sound run does at one instant. */
+/** Far more events than a healthy run has at one instant. */
 export const EVENTS_AT_ONCE_MAX = 200_000;
 
 export class Instant {

@@ -90,7 +90,7 @@ export class Machines {
     return [this.a, this.b, this.c].map(({ address }) => address).join(",");
   }
 
-  /** Asks the masters from the client's place. A call gives up after 2 s. */
+  /** A client of the masters, in the test's process. A call times out after 2 s. */
   get admin(): MasterClient {
     if (this.#admin !== undefined) return this.#admin;
     const admin = new MasterClient(this.#addresses(7401), { tls: this.tls }, { timeoutMs: 2_000 });
@@ -159,7 +159,10 @@ function numberOf(end: LinkEnd): number {
   return end === "client" ? CLIENT : end.at;
 }
 
-/** Makes the machines, on which nothing runs yet, and adds their output to a failure of `work`. The test's end removes them. */
+/**
+ * Creates the machines, on which nothing runs yet, and prints their logs if `work` fails. They are removed when the test
+ * ends.
+ */
 export async function withMachines(
   t: TestContext,
   options: MachinesOptions,

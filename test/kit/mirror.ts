@@ -19,11 +19,11 @@ const empty = (): Mirrored => ({ fields: {}, rows: new Map(), lasts: new Map(), 
 export class Mirror {
   /** By type and key. */
   readonly objects = new Map<string, Mirrored>();
-  /** The revisions of the present loop. */
+  /** The revisions seen in the current `catchUp` loop. */
   readonly revisions = new Map<string, number>();
   readonly #hasRecords: boolean;
 
-  /** `hasRecords`: it gets the changes of `recordChanges`. */
+  /** `hasRecords` is true if the mirror gets its changes from `recordChanges`. */
   constructor(hasRecords = false) {
     this.#hasRecords = hasRecords;
   }

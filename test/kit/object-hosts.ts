@@ -108,7 +108,7 @@ export class ObjectHosts implements Subject {
     return returnedBy(await this.#route.call(call));
   }
 
-  /** `waits`: while the index is filled, as a client does. */
+  /** With `waits`, it waits while the index is being filled, as a client does. */
   find(index: string, options: unknown, { waits = true } = {}): Promise<unknown[]> {
     const target = { type: this.definition.name, index, rounds: roundsWithin(waits ? HANG_MS : 0) };
     return all(findIn(finders(this.#route, SHARDS), target, options));
@@ -125,7 +125,7 @@ export class ObjectHosts implements Subject {
     return (await Promise.all(SHARDS.map(list))).flat().sort();
   }
 
-  /** Waits until the replicas have done their chores and have the same entries, and compares them. */
+  /** Waits until the replicas have collected their garbage and applied the same entries, and compares their hashes. */
   async settle(shardIds = SHARDS): Promise<void> {
     for (const shardId of shardIds) {
       const hashes = await eventually("the replicas are even", () => {

@@ -50,16 +50,16 @@ export class ObjectShards {
   /** Routes calls and messages. Raise `mapVersion` when it begins to answer differently. */
   shardOf = (key: string): number => Number(key[0]) || 1;
   mapVersion: number | undefined;
-  /** Sees each call between shards, and returns the form in which it arrives. */
+  /** Intercepts each call between shards, and returns the call to deliver. */
   onTheWay = (call: ObjectCall): ObjectCall => call;
   aheadMs = 0;
-  /** The disk has room only for deletions. */
+  /** If true, the disk has space only for deletions. */
   isDiskFull = false;
   logRefusal: OpError | undefined;
-  /** Whether writes fit beside those under way, and what a shard that waits for that wants to have called. */
+  /** Whether more writes fit next to those in flight. `resume` is the callback of a shard that waits until they do. */
   hasRoom = true;
   resume: (() => boolean) | undefined;
-  /** Is asked before each step of background work. */
+  /** Called before each step of background work. */
   nextStep: NextStep = () => undefined;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
@@ -97,7 +97,7 @@ export class ObjectShards {
     return this.world.until(this.send(key, name, args, fields));
   }
 
-  /** Like `call`, but the time does not advance, so that several calls can be under way. */
+  /** Like `call`, but the time does not advance, so that several calls can be in flight. */
   send(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
     const type = this.definitions[0]?.name ?? "";
     if (this.#open === 0) this.#confirmed = this.#number;
@@ -134,7 +134,7 @@ export class ObjectShards {
     return snapshotOf(this.machine(shardId));
   }
 
-  /** Starts the shard again with the present `definitions`, from its state or from an older snapshot. */
+  /** Restarts the shard with the current `definitions`, from its state or from an older snapshot. */
   async restart(
     shardId = 1,
     from: { readonly snapshot?: Uint8Array[]; readonly note?: CrashMarker } = {},

@@ -1,4 +1,4 @@
-/** Web servers and pages for the tests of `attach`. The cookie of a page is its user's name. */
+/** Web servers and browser clients for the tests of `attach`. The cookie of a browser client is its user's name. */
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server } from "node:http";
 import type { AddressInfo, Server as NetServer } from "node:net";
@@ -27,7 +27,7 @@ export async function webServer(t: TestContext): Promise<{ server: Server; addre
   return { server, address, url: `ws://${address}/objects` };
 }
 
-/** A WebSocket that sends the cookie of this user, and tells `onSocket` of each instance. */
+/** A WebSocket class that sends the cookie of this user, and calls `onSocket` with each instance. */
 export function socketsOf(user: () => string, onSocket?: (socket: WebSocket) => void): SocketClass {
   return class extends WebSocket {
     constructor(url: string, protocol: string) {
@@ -54,7 +54,7 @@ export function collect<T>(values: AsyncIterable<T>): { readonly all: T[]; error
   return result;
 }
 
-/** A page that keeps none of the client's rules. It answers no heartbeat. */
+/** A browser client that follows none of the protocol's rules. It does not answer heartbeats. */
 export class RawPage {
   readonly socket: WebSocket;
   readonly replies: Reply[] = [];

@@ -10,7 +10,7 @@ export type PurseState = typeof EMPTY_PURSE;
 
 const Other = defineObject("purse", { initial: () => ({}), commands: { deposit(_, _amount: number) {}, echo() {} } });
 
-/** `payOut` is the work of the effect. `onDue` is told each run of a timer or alarm, also one that is not committed. */
+/** `payOut` is the work of the effect. `onDue` is called for each run of a timer or alarm, even if that run is not committed. */
 export function definePurse(payOut: () => Promise<unknown>, onDue: (key: string) => void = () => {}) {
   return defineObject("purse", {
     initial: () => ({ ...EMPTY_PURSE }),

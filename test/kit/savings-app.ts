@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { collection, defineObject } from "../../nodehost/objects.js";
 
-/** A third of the payouts last until the test creates a file, so that corrections meet some however slowly they run. */
+/** A third of the payouts last until the test creates a file, so that even slow corrections find some payouts in flight. */
 async function payOut({ key }: { readonly key: string }): Promise<void> {
   do await pause(200);
   while (Number(key.slice(1)) % 3 === 0 && !existsSync("provider-is-fast"));

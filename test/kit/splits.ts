@@ -10,7 +10,7 @@ export async function rangesOf(b: BackedUp, name = "main") {
   return ranges.map(({ shardId, firstSlot }) => ({ shardId: (shardId ?? 0) as ShardId, firstSlot: firstSlot ?? 0 }));
 }
 
-/** Resolves when the masters have split the keyspace "main" into so many shards. */
+/** Resolves when the masters have split the keyspace "main" into the given number of shards. */
 export async function growTo(b: BackedUp, shards: number): Promise<void> {
   await b.ok("keyspace", "change", "main", "--shards", String(shards), "--wait");
 }

@@ -1,7 +1,7 @@
 /**
  * A clock for tests that run several hosts or masters in one process. It follows the real clock, but advances at most
- * STEP_MAX_MS per iteration of the event loop, so it stands still while this process waits for a processor. On a busy
- * machine a test takes longer, but no election, lease or silence ends before the work that it waits for.
+ * STEP_MAX_MS per iteration of the event loop, so it pauses while this process waits for the CPU. On a busy machine a test
+ * takes longer, but no election, lease or silence timeout expires before the work that it waits for is done.
  */
 import type { Env, TimerHandle, Timers } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";

@@ -1,6 +1,7 @@
 /**
  * Leaves errors unhandled inside and outside of effects, while signal-exit replaces and restores `process.emit`. Its
- * argument says whether that is imported "before" or "after" the first effect. It prints who has got which error.
+ * argument says whether signal-exit is imported "before" or "after" the first effect. It prints which handler got which
+ * error.
  */
 import { createRequire } from "node:module";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -34,7 +35,7 @@ await scopes.enter(scope, async () => {
   unload();
   await leak("unloaded");
 });
-// As instrumentations do it.
+// Instrumentation libraries redefine `process.emit` in this way.
 Object.defineProperty(process, "emit", { value: Object.getPrototypeOf(process).emit, writable: true });
 await scopes.enter(scope, () => leak("redefined"));
 await leak("outside");

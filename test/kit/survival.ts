@@ -1,6 +1,6 @@
 /**
- * Compares two memberships by the failures that they survive. It tries every set, so it shares no rule with the
- * planner.
+ * Compares two memberships by the failures that they survive. It tries every set of failures, so it shares no logic with
+ * the planner.
  */
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf, quorumSize } from "../../shared/types/membership.js";

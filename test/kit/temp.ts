@@ -6,8 +6,8 @@ import * as path from "node:path";
 
 const directories: string[] = [];
 
-// Not in a hook of the tests. Hooks run in the order in which they were added, so one of this file would run before the
-// hook that closes the hosts in the directory, and a host that finds its directory gone ends the process.
+// This is not done in a test hook. Hooks run in the order in which they were added, so a hook of this file would run before
+// the hook that closes the hosts in the directory, and a host that finds its directory gone exits the process.
 process.once("exit", () => {
   for (const dir of directories) rmSync(dir, { recursive: true, force: true, maxRetries: 20 });
 });

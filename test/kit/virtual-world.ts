@@ -10,8 +10,8 @@ import { type Env, type Logger, noMetrics, type Random, type TimerHandle } from 
 import { Instant } from "./instant.js";
 
 /**
- * Shortest delay of a timer. Code that waits for a remaining time would loop for ever if rounding swallowed a tiny
- * delay and the clock stood still. Real timers take at least a millisecond.
+ * Shortest delay of a timer. Code that waits for a remaining time would loop forever if rounding swallowed a tiny delay and
+ * the clock did not advance. Real timers take at least a millisecond.
  */
 const LEAST_DELAY_MS = 0.001;
 
@@ -27,9 +27,9 @@ export interface HostEnv {
   readonly env: Env;
   kill(): void;
   stall(forMs: number): void;
-  /** A stall that the process causes itself, by synchronous code: its clock shows the end at once. */
+  /** A stall that the process causes itself with synchronous code: its clock jumps to the end of the stall immediately. */
   block(forMs: number): void;
-  /** Delivers an event from outside: at once, after a freeze, or never if the process is dead. */
+  /** Delivers an external event: immediately, after a stall, or never if the process is dead. */
   enter(call: () => void): void;
 }
 

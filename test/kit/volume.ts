@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 /** `.ci/run full` draws it, and prints it. The test runner has checked it. */
 export const FIRST_SEED = Number(process.env["DRUMLINE_TEST_SEED"] ?? 1);
 
-/** The gate runs this many seeds of each simulator, from 1 on. `npm run mutants -- --gate` hunts with the same ones. */
+/** The gate runs this many seeds of each simulator, starting at 1. `npm run mutants -- --gate` uses the same seeds. */
 export const GATE_SEEDS = { core: 100, hosts: 3, objects: 3, system: 5 } as const;
 
 /** For tests that must pass with any seed. A test that relies on what certain seeds do names them itself. */
