@@ -39,7 +39,7 @@ test("a wrong option is named, and a secret is not shown", async () => {
     [{ natsTlsFirst: "yes" }, /master\.natsTlsFirst is "yes"/],
     [{ natsUser: "host" }, /must be used together/],
     [{ natsToken: "one", natsNkey: "seed" }, /mutually exclusive/],
-    [{ natsPassword: 1234 }, /master\.natsPassword must be a non-empty string$/],
+    [{ natsPassword: 1234 }, /master\.natsPassword is not valid, expected a non-empty string$/],
   ] as const) {
     const master = Object.assign({ nats: "nats://127.0.0.1:1" }, Object(given));
     await assert.rejects(open({ master }), { code: "DL_ERR_INVALID_CONFIG", message });

@@ -229,7 +229,7 @@ function checkNatsAccess(given: { [K in keyof MasterLink]: unknown }): void {
   for (const name of ["natsPassword", "natsToken"] as const) {
     // The message must not show the value, which is a secret.
     if (given[name] !== undefined && !isName(given[name]))
-      throw invalidConfig(`master.${name} must be a non-empty string`);
+      throw invalidConfig(`master.${name} is not valid, expected a non-empty string`);
   }
   const { natsUser, natsPassword, natsToken, natsCreds, natsNkey, natsTlsFirst = false } = given;
   if ((natsUser === undefined) !== (natsPassword === undefined)) {

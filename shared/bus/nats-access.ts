@@ -7,19 +7,19 @@ import type { Bus } from "./port.js";
 
 /** Credentials and TLS for the NATS servers. They mean the same as the settings of `drumline nodehost`. */
 export interface NatsAccess {
-  /** NATS user. */
+  /** NATS user. Default: none. */
   readonly natsUser?: string | undefined;
-  /** Password of `natsUser`. */
+  /** Password of `natsUser`. Default: none. */
   readonly natsPassword?: string | undefined;
-  /** NATS token. */
+  /** NATS token. Default: none. */
   readonly natsToken?: string | undefined;
-  /** Path of a creds file. It is read again for each connection. */
+  /** Path of a creds file. It is read again for each connection. Default: none. */
   readonly natsCreds?: string | undefined;
-  /** Path of a file with an nkey seed. It is read again for each connection. */
+  /** Path of a file with an nkey seed. It is read again for each connection. Default: none. */
   readonly natsNkey?: string | undefined;
   /**
    * Path of the CA certificate of the NATS servers. It enables TLS. A server that asks for a client certificate is
-   * shown that of `mutualTls`.
+   * shown that of `mutualTls`. Default: none.
    */
   readonly natsCa?: string | undefined;
   /** Prefix of the reply subjects. `_INBOX.NAME` keeps replies private from other NATS users. Default `_INBOX`. */

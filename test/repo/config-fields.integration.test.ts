@@ -99,6 +99,17 @@ const MASTER: Readonly<Record<string, Field>> = {
   controlSignatures: { bad: [7, null, "sometimes"] },
 };
 
+const NATS: Readonly<Record<string, Field>> = {
+  natsUser: text,
+  natsPassword: text,
+  natsToken: text,
+  natsCreds: text,
+  natsNkey: text,
+  natsCa: text,
+  natsInboxPrefix: text,
+  natsTlsFirst: flag,
+};
+
 const OPTIONS = { raftAddress: "127.0.0.1:0", dataDir: "/nowhere" };
 
 /** The fields of an interface in test/repo/api.txt. */
@@ -123,6 +134,8 @@ interface Table {
   readonly owner: string;
   readonly file: string;
   readonly fields: Readonly<Record<string, Field>>;
+  /** The fields of a base interface, which has its own table. */
+  readonly inherited?: Readonly<Record<string, Field>>;
   /** Validates a configuration in which this field has this value. */
   readonly check: (field: string, value: unknown) => void;
 }
@@ -150,14 +163,19 @@ const TABLES: readonly Table[] = [
     owner: "MasterLink",
     file: "nodehost/api/options.ts",
     fields: MASTER,
-    check: (field, value) =>
-      checkOptions(Object.assign({ ...OPTIONS }, { master: { nats: "nats://127.0.0.1:1", [field]: value } })),
+    inherited: NATS,
+    check: checkMaster,
   },
+  { owner: "NatsAccess", file: "shared/bus/nats-access.ts", fields: NATS, check: checkMaster },
 ];
 
-for (const { owner, file, fields, check } of TABLES) {
+function checkMaster(field: string, value: unknown): void {
+  checkOptions(Object.assign({ ...OPTIONS }, { master: { nats: "nats://127.0.0.1:1", [field]: value } }));
+}
+
+for (const { owner, file, fields, inherited, check } of TABLES) {
   test(`${owner}: every field is in the table`, () => {
-    assert.deepEqual(Object.keys(fields).sort(), fieldsOf(owner));
+    assert.deepEqual(Object.keys({ ...fields, ...inherited }).sort(), fieldsOf(owner));
   });
 
   test(`${owner}: every optional field states its default, and every quantity its unit`, () => {
