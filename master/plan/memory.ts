@@ -42,6 +42,7 @@ type MemberTimer =
   | "troubled"
   | "overdue"
   | "unheard"
+  | "heardByLeader"
   | "nextLeader"
   | ZombieTimer;
 type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";

@@ -265,3 +265,20 @@ test("a move fails if its new replica is never live long enough to be promoted",
   }
   assert.match(world.state.history.find((one) => one.operationId === operationId)?.note ?? "", /does not stay live/);
 });
+
+test("a dead voter is removed first although its leader has restarted its count of the silence", () => {
+  const world = ready();
+  const [from = ""] = followers(world);
+  const [replicaId = 0] = [...shardOf(world).membership.voters].find(([, hostId]) => hostId === from) ?? [];
+  // In a maintenance the host does not become Down, so only the leader's report shows that the voter is gone.
+  world.commit({ kind: "setMaintenance", hostId: from, untilMs: world.nowMs + LONG_MS, reason: "", atMs: 0 });
+  kill(world, from);
+  world.run(2 * CONFIG.memberSilentMs);
+  open(world, "move", from);
+  reach(world, "promote");
+  world.run(1.5 * CONFIG.memberSilentMs);
+  assert.equal(swaps(world), "");
+  shardOf(world).heardMs.set(replicaId, world.nowMs);
+  assert.ok(world.runUntil(() => world.state.operations.size === 0, LONG_MS));
+  assert.equal(swaps(world), "remove promote");
+});

@@ -62,9 +62,12 @@ function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFact
   if (old.condition === "unconfirmed" && old.eviction === "lagging") return false;
   const { memberSilentMs } = ctx.view.config;
   const timers = ctx.memory.member(shard.shardId, old.replicaId);
-  if (!timers.hasLasted("unheard", 2 * memberSilentMs, leader?.info.term)) return undefined;
+  const hasWaited = timers.hasLasted("unheard", 2 * memberSilentMs, leader?.info.term);
   const progress = leader?.info.progress.find(({ replicaId }) => replicaId === old.replicaId);
-  return progress !== undefined && progress.silentMs > memberSilentMs;
+  if (progress !== undefined && progress.silentMs > memberSilentMs) return hasWaited || undefined;
+  // A leader can restart its count of the silence without hearing the voter, for example after a stall of its own process.
+  // So a short silence proves nothing until the leader has again had time to notice a long one.
+  return timers.hasLasted("heardByLeader", 2 * memberSilentMs, leader?.info.term) ? false : undefined;
 }
 
 /** Voters, and witnesses that masters have added, that count towards the quorum but will never answer. */
