@@ -3,8 +3,8 @@
  * log of shard 0, so new kinds are only appended, and a changed body needs a new version. Version 2 is used only for
  * specs and keyspaces that version 1 cannot represent.
  *
- * Commands contain their preconditions (expected step, attempt, lineage, config change index), because a proposal of a
- * former leader may be committed after those of its successor.
+ * Each command carries its preconditions (the expected step, attempt, lineage and config change index), because a
+ * command that a former leading master proposed may be committed after the commands of its successor.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
@@ -77,12 +77,15 @@ import type {
 
 export const COMMAND_VERSION = 2;
 
-/** In a new operation, replica id 0 is replaced by a new id, which is the same in all steps. */
+/**
+ * Placeholder for the id of a replica that an operation will create. When the operation is opened, one new id replaces
+ * the placeholder in all of its steps.
+ */
 export const NEW_REPLICA = 0;
 
 export type Command =
   | { readonly kind: "initDeployment"; readonly deploymentId: number; readonly atMs: number }
-  /** Sent for a new host, and whenever its address, labels, apps, incarnation or data set changes. */
+  /** Proposed for a new host, and whenever a host's address, labels, apps, incarnation or data set changes. */
   | { readonly kind: "registerHost"; readonly host: HostFacts; readonly atMs: number }
   | { readonly kind: "setAdmitted"; readonly hostId: HostId; readonly admitted: boolean; readonly atMs: number }
   | {
@@ -97,13 +100,14 @@ export type Command =
   /** The host is removed forever. Its id cannot be used again. */
   | { readonly kind: "removeHost"; readonly hostId: HostId; readonly reason: string; readonly atMs: number }
   /**
-   * The planner chooses the places; ids are assigned when the command is applied. It also opens the `create` operation.
+   * Creates a shard on the hosts that the planner has chosen, and opens the shard's `create` operation. The shard id
+   * and the replica ids are assigned when the command is applied.
    */
   | {
       readonly kind: "createShard";
       readonly clientKey: string;
       readonly spec: ShardSpec;
-      /** `replicaId` is ignored. */
+      /** The hosts of the initial members. Their `replicaId` is ignored. */
       readonly places: readonly ReplicaPlace[];
       readonly atMs: number;
     }
@@ -121,7 +125,7 @@ export type Command =
       readonly cci: Index;
       readonly atMs: number;
     }
-  /** Enters a later step, or starts the next attempt of the current one (`toStep` = `fromStep`). */
+  /** Advances an operation to a later step. If `toStep` equals `fromStep`, it retries the current step instead. */
   | {
       readonly kind: "advanceOperation";
       readonly operationId: number;
@@ -149,7 +153,7 @@ export type Command =
       readonly text: string;
       readonly atMs: number;
     }
-  /** Raises the counter above the ids that hosts report. */
+  /** Raises `nextReplicaId` above the highest replica id that hosts report, so that no id is assigned twice. */
   | { readonly kind: "observeReplicaIds"; readonly highest: ReplicaId }
   | { readonly kind: "setLimits"; readonly limits: MasterLimits }
   | { readonly kind: "setFeatureLevel"; readonly level: number }
@@ -172,7 +176,7 @@ export interface ConfirmEntry {
 
 type Kind = Command["kind"];
 
-/** The index is the number on disk: append only. */
+/** A kind's index in this list is its number on disk, so new kinds must be appended. */
 const KINDS: readonly Kind[] = [
   "initDeployment",
   "registerHost",

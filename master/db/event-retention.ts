@@ -1,6 +1,6 @@
 /**
- * Decides which event a full event log drops. A large repair records two events for each of thousands of shards, and
- * must not push out the host failure that caused it.
+ * Decides which event to drop when the event log is full. Dropping the oldest is not good enough: a large repair
+ * records two events for each of thousands of shards, which would push out the host failure that caused the repair.
  *
  * Invariant: the log is replicated state, so these rules must never change. A different rule needs a new feature level.
  */
@@ -10,18 +10,19 @@ import { supports } from "./state/supports.js";
 import type { EventRecord } from "./state/types.js";
 
 /**
- * No event about a host is routine. Otherwise the log could keep a host's failure but drop its return, and
- * master/loop/event-detector.ts would take the host for one whose death is already announced.
+ * The kinds of events that are dropped first. No event about a host is among them. Otherwise the log could keep a
+ * host's failure but drop its return, and master/loop/event-detector.ts would assume that the host's next failure has
+ * already been announced.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set([
   ...["operation.opened", "operation.done", "operation.canceled"],
   ...["shard.created", "shard.changed", "shard.deleted", "shard.hold", "shard.leader", "shard.split"],
 ]);
 
-/** In this order, a group gives up its oldest event while it has more than `keeps`. */
+/** The groups are checked in order. The first group with more than `keeps` events loses its oldest event. */
 const GROUPS: readonly { readonly keeps: number; readonly has: (event: EventRecord) => boolean }[] = [
   { keeps: 500, has: ({ kind }) => ROUTINE_KINDS.has(kind) },
-  // One outage can also cause an incident in every shard.
+  // A single outage can also cause a non-routine event in every shard, so all events about shards are limited too.
   { keeps: 750, has: ({ subject }) => subject.startsWith("shard:") },
 ];
 

@@ -1,6 +1,6 @@
 /**
- * Derives operator events from applied commands. This happens when a command is applied, so that all masters have the
- * same events.
+ * Derives the events that operators see in the event log from the commands of shard 0. An event is derived when its
+ * command is applied, so that all masters record the same events.
  */
 
 import { counted } from "../../shared/text/count.js";
@@ -22,13 +22,16 @@ export interface NewEvent {
   readonly atMs: number;
 }
 
-/** Records that the command changes, from before it was applied. */
+/** The state before a command was applied, as far as it is needed to describe the command in an event. */
 export interface Before {
   readonly host: HostRecord | undefined;
   readonly operation: Operation | undefined;
-  /** The keyspace that the command creates exists already. */
+  /** True if the command creates a keyspace that already existed. */
   readonly hadKeyspace: boolean;
-  /** Formats a count. Below feature level 9 it writes "1 voters", because all masters must store the same text. */
+  /**
+   * Formats a count with its noun. Below feature level 9 it always uses the plural ("1 voters"), as older masters do,
+   * because all masters must store the same text.
+   */
   readonly count: (count: number, noun: string) => string;
 }
 
@@ -133,7 +136,7 @@ function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult, { count }: Bef
   }
 }
 
-/** `state` is that after the command. */
+/** Returns the event for a split command, if it has one. `state` is the state after the command was applied. */
 export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | undefined {
   if (c.kind === "setWantedShards") {
     const text = `keyspace ${c.keyspace}: shards ${c.wanted}: ${c.reason}`;

@@ -1,6 +1,6 @@
 /**
- * MasterDb is the state machine of shard 0. It implements ConcurrentStateMachine, but repeats the types, because this
- * folder must not import the engine. Reads return an immutable MasterView.
+ * MasterDb is the state machine of shard 0. It implements the engine's ConcurrentStateMachine interface, but declares
+ * its own copies of the types, because this folder must not import the engine. Reads return an immutable MasterView.
  *
  * Only the two snapshot methods are asynchronous, because the engine's interface requires it.
  */
@@ -47,7 +47,10 @@ export class MasterDb {
     return results;
   }
 
-  /** Set if shard 0 has a feature level that this version does not support. Then nothing more is applied. */
+  /**
+   * The error that is set once shard 0 reaches a feature level that this version does not support. No further entries
+   * are applied after that.
+   */
   get refusal(): OpError | undefined {
     return this.#refusal;
   }
@@ -75,7 +78,10 @@ export class MasterDb {
     return this.#view;
   }
 
-  /** The current record of one shard. Unlike `view()`, it does not cause copies while commands are applied. */
+  /**
+   * Returns the current record of one shard. This is cheaper than `view()`, after which the next commands have to copy
+   * the table buckets that they change (see table.ts).
+   */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#state.shards.get(shardId);
   }
@@ -118,8 +124,8 @@ export class MasterDb {
   }
 
   /**
-   * Reads the whole state. It is not named `getHash`, because the engine would then call it for every report about the
-   * replica.
+   * Hashes the whole state, which is expensive. The method is deliberately not named `getHash`, because the engine
+   * would then call it for every report about the replica.
    */
   hash(): string {
     return stateHash(this.view());

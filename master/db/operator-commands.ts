@@ -1,13 +1,14 @@
 /**
- * Commands that only operators give: drain, acknowledge a loss, pause, cancel, hold. Their `reason` includes the
- * author, and is part of the event. Applied by update-operator.ts.
+ * The commands for admin requests: drain hosts, acknowledge the loss of hosts, pause the scheduler, cancel an
+ * operation, and hold a shard. Their `reason` includes who made the request, and appears in the event log.
+ * update-operator.ts applies them.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { readList, writeList } from "./state/records.js";
 
 export type OperatorCommand =
-  /** Drains all of the hosts, or none. */
+  /** Starts or ends the draining of several hosts atomically: either all of them change, or none does. */
   | {
       readonly kind: "drainHosts";
       readonly hostIds: readonly HostId[];
@@ -15,7 +16,10 @@ export type OperatorCommand =
       readonly reason: string;
       readonly atMs: number;
     }
-  /** Declares these hosts, which are silent in a large outage, as lost, so that they stop blocking repairs. */
+  /**
+   * Declares silent hosts as lost. The masters stop all repairs while a large part of the hosts is silent, and hosts
+   * that are declared lost no longer count towards that part.
+   */
   | {
       readonly kind: "acknowledgeLoss";
       readonly hostIds: readonly HostId[];
@@ -25,8 +29,8 @@ export type OperatorCommand =
     }
   | { readonly kind: "setScheduler"; readonly paused: boolean; readonly reason: string; readonly atMs: number }
   /**
-   * Ends an open operation. Its shard is held until `holdUntilMs` (wall clock), so that the operation is not opened
-   * again.
+   * Cancels an open operation, and puts its shard on hold until `holdUntilMs` (wall-clock time), so that the planner
+   * does not immediately open the operation again.
    */
   | {
       readonly kind: "cancelOperation";

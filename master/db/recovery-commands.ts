@@ -1,7 +1,7 @@
 /**
- * Commands that end a recovery of the masters. Shards that were created after the backup are unknown to the rebuilt
- * shard 0; they are adopted from the reports of their replicas. Then the lineage is confirmed, and the masters plan
- * again. Applied by update-recovery.ts.
+ * The commands that finish a recovery of the masters from a backup. The rebuilt shard 0 does not know the shards that
+ * were created after the backup, so it adopts them: it records them as their replicas report them. An operator then
+ * confirms the new lineage of shard 0, and the masters resume planning. update-recovery.ts applies these commands.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
@@ -17,14 +17,17 @@ export interface AdoptEntry {
 }
 
 export type RecoveryCommand =
-  /** Known shards are not changed. New shards get ids above `highestShardId`. */
+  /**
+   * Records shards that hosts report but shard 0 does not know. Known shards are not changed. Shards that are created
+   * later get ids above `highestShardId`.
+   */
   | {
       readonly kind: "adoptShards";
       readonly entries: readonly AdoptEntry[];
       readonly highestShardId: ShardId;
       readonly atMs: number;
     }
-  /** An operator confirms the state of shard 0 under this lineage. */
+  /** Records that an operator accepts the state of shard 0 in this lineage, so that the masters may resume planning. */
   | { readonly kind: "confirmLineage"; readonly lineage: number; readonly reason: string; readonly atMs: number };
 
 const RECOVERY_KINDS: ReadonlySet<string> = new Set<RecoveryCommand["kind"]>(["adoptShards", "confirmLineage"]);

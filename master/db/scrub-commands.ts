@@ -4,7 +4,7 @@ import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { readList, writeList } from "./state/records.js";
 
 export type ScrubCommand =
-  /** These replicas must not serve any more. They are stopped and replaced. */
+  /** Quarantines the replicas: they must not serve requests any more, and are stopped and replaced. */
   | {
       readonly kind: "quarantine";
       readonly shardId: ShardId;

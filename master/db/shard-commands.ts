@@ -17,7 +17,10 @@ export interface RecoverEntry {
 }
 
 export type ShardLifecycleCommand =
-  /** Recovers all of the shards, or none. Their open operations end, and the lost hosts stop blocking repairs. */
+  /**
+   * Starts the recovery of all listed shards, or of none if an entry is invalid. The shards' open operations are
+   * canceled, and `lostHosts` are declared lost, so that they no longer block repairs.
+   */
   | {
       readonly kind: "recoverShards";
       readonly entries: readonly RecoverEntry[];
@@ -25,7 +28,7 @@ export type ShardLifecycleCommand =
       readonly reason: string;
       readonly atMs: number;
     }
-  /** Takes effect only if the spec has not changed since the caller read it. */
+  /** Replaces the shard's spec, but only if the spec has not changed since the caller read it. */
   | {
       readonly kind: "changeSpec";
       readonly shardId: ShardId;
@@ -36,7 +39,7 @@ export type ShardLifecycleCommand =
       readonly reason: string;
       readonly atMs: number;
     }
-  /** Removes deleted shards of which no host has data any more. Ignores shards that are not deleted. */
+  /** Removes the records of deleted shards whose data is gone from all hosts. Ignores shards that are not deleted. */
   | { readonly kind: "forgetShards"; readonly shardIds: readonly ShardId[] };
 
 const LIFE_KINDS: ReadonlySet<string> = new Set<ShardLifecycleCommand["kind"]>([

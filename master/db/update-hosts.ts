@@ -9,9 +9,10 @@ import type { HostFacts, HostRecord } from "./state/types.js";
 const PAST_DATA_SETS_MAX = 16;
 
 /**
- * Registers a new host or updates a known one. Refuses a removed host, an older incarnation, a second process with the
- * same incarnation (a clone), and a data set that was replaced before. A known host may have a new data set, for
- * example after a disk failure; the planner then treats its replicas on the old one as lost.
+ * Registers a new host or updates a known host. The command is refused for a removed host, an older incarnation, a
+ * second process with the same incarnation (a clone), and a data set that has already been replaced. A known host may
+ * report a new data set, for example after a disk failure. The planner then treats the replicas on the host's old data
+ * set as lost.
  */
 export function registerHost(state: MasterState, host: HostFacts, atMs: number): CommandResult {
   if (!isIdText(host.hostId) || !isIdText(host.dataSetId)) {

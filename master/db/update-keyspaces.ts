@@ -1,8 +1,8 @@
 /**
- * Applies the commands of keyspaces (keyspaces.ts).
+ * Applies the commands that create, change and delete keyspaces (defined in keyspaces.ts).
  *
- * Invariants: a shard belongs to at most one range of one keyspace. A range gets a shard once, in the command that
- * creates the shard, so that two masters never create two shards for one range.
+ * Invariants: a shard belongs to at most one slot range of one keyspace. A range is assigned its shard only once, by
+ * the same command that creates the shard, so that two masters never create two shards for one range.
  */
 import { SLOTS } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -61,7 +61,8 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
   rememberOnlyKeyspace(state);
   const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
   const growth = { ...growthOf(record), wasCreatedAuto: c.isAuto === true, wanted: c.isAuto ? "auto" : 0 } as const;
-  // `growth` makes earlier versions refuse a backup of shard 0, which they would restore with equal ranges.
+  // Setting `growth` makes earlier versions refuse a backup of shard 0. They would otherwise restore this keyspace with
+  // slot ranges of equal size, which may be wrong.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);
@@ -69,7 +70,11 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
   return ok();
 }
 
-/** Undefined if the slots that the shards had before do not cover every slot once. */
+/**
+ * Returns the slot ranges for a new keyspace. They have equal sizes, unless the shards come from a deleted keyspace
+ * with unequal ranges: then each shard keeps its former slots. Returns undefined if those former slots do not cover
+ * every slot exactly once, in order.
+ */
 function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): SlotRange[] | undefined {
   if (!shardIds.some((shardId) => formerSlots.has(shardId))) return equalRanges(shardIds);
   const ranges: SlotRange[] = [];
@@ -83,7 +88,7 @@ function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): S
   return firstSlot === SLOTS ? ranges : undefined;
 }
 
-/** Assigns the retired ancestors of these shards to the same keyspace. */
+/** Assigns the retired shards from which these shards were split, directly or indirectly, to the same keyspace. */
 function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly ShardId[]): void {
   const family = new Set(shardIds);
   for (const split of [...state.splits.values()].sort((a, b) => b.splitId - a.splitId)) {
@@ -94,8 +99,8 @@ function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly 
 }
 
 /**
- * True if the command only repeats the creation of the keyspace, or asks for the number of shards that is already
- * wanted.
+ * True if a command to create an existing keyspace can succeed without changing anything: it repeats the original
+ * creation, or asks for the number of shards that is already the keyspace's target.
  */
 function isAsWanted(
   state: MasterState,
@@ -144,7 +149,7 @@ function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): 
   if (range === undefined) return refused("DL_ERR_REJECTED", `no range of ${c.keyspace} begins at slot ${c.firstSlot}`);
   if (range.shardId !== 0) return ok(range.shardId);
   const ownName = `${c.keyspace}-${at + 1}`;
-  // If the name is taken, the shard gets none: the keyspace finds it by its id.
+  // If the name is taken, the shard stays unnamed. The keyspace refers to its shards by id, so it needs no name.
   const spec = { ...keyspace.spec, name: state.names.has(ownName) ? "" : ownName };
   const made = createShard(state, { kind: "createShard", clientKey: "", spec, places: c.places, atMs: c.atMs });
   if (made.code !== "ok") return made;
@@ -178,7 +183,7 @@ function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): CommandRes
   return ok();
 }
 
-/** Includes the retired shards. */
+/** Returns the ids of all shards of the keyspace, including those that a split has retired. */
 function shardIdsOf(state: MasterState, { name, ranges }: KeyspaceRecord): ShardId[] {
   return [...ranges.map(({ shardId }) => shardId), ...retiredShardsOf(state, name)];
 }

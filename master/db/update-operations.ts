@@ -1,6 +1,6 @@
 /**
  * Applies the commands that open, advance and finish operations. Each command names the step (and the attempt) for
- * which it was decided, so a late command of a former leader changes nothing (M2).
+ * which it was planned, so a delayed command from a former leading master changes nothing (simulator invariant M2).
  */
 
 import type { Command } from "./commands.js";
@@ -21,7 +21,7 @@ const ENDED_MAX = 256;
 
 type NewOperation = Pick<Operation, "operationId" | "kind" | "shardId" | "reason" | "steps">;
 
-/** An operation at the first attempt of its first step. */
+/** Creates an open operation that is at the first attempt of its first step. */
 export function newOperation(what: NewOperation, atMs: number): Operation {
   const first = { step: 0, attempt: 1, attempts: 1, state: "open", note: "", history: [] } as const;
   return { ...what, ...first, createdAtMs: atMs, updatedAtMs: atMs };
@@ -59,7 +59,7 @@ function expecting(step: OperationStep, at: { readonly lineage: number; readonly
   return { ...step, expectedLineage: at.lineage, expectedCci: at.cci };
 }
 
-/** Records the data set on which each replica of this operation is first started. */
+/** Returns the shard record with the data set on which each new replica of the operation will be started. */
 function withDataSets(shard: ShardRecord, steps: readonly OperationStep[]): ShardRecord {
   const dataSets = new Map(shard.dataSets);
   for (const step of steps) {
@@ -138,7 +138,8 @@ export function finishOperation(state: MasterState, c: Finish): CommandResult {
 function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): ShardRecord["failure"] {
   // A failed split says nothing about the members, so it is counted for the keyspace and not for the shard.
   if (operation.kind === "split") return shard.failure;
-  // The removal of a failed operation's leftovers does not reset the failure count.
+  // A `remove` operation may only be cleaning up after a failed operation, so its success does not reset the failure
+  // count.
   if (c.state === "done" && operation.kind !== "remove") return undefined;
   if (c.state !== "failed") return shard.failure;
   const target = operation.steps[operation.step]?.targets[0];
@@ -151,14 +152,17 @@ function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): Shar
   };
 }
 
-/** The replica that the operation's step of this kind is about. */
+/** Returns the target replica of the operation's first step of this kind, or undefined if there is no such step. */
 export function targetOf(operation: Operation, kind: OperationStep["kind"]): ReplicaPlace | undefined {
   return operation.steps.find((s) => s.kind === kind)?.targets[0];
 }
 
 type OperationEnd = Pick<Finish, "state" | "note" | "atMs">;
 
-/** Moves an operation into the history. The caller must remove it from its shard. Aborts an unpublished split. */
+/**
+ * Appends the operation to the history of finished operations. The caller must clear the shard's `operationId`. If the
+ * operation is a split whose children have not been given their slots yet, the split is aborted.
+ */
 export function closed(state: MasterState, operation: Operation, end: OperationEnd): void {
   const { note, atMs } = end;
   const history = noted(operation, atMs, `${end.state}: ${note}`);

@@ -1,4 +1,4 @@
-/** Applies the commands of operators: drain, acknowledge, pause, cancel, hold. */
+/** Applies the commands for admin requests, which operator-commands.ts defines. */
 import type { HostId } from "../../shared/types/ids.js";
 import type { OperatorCommand } from "./operator-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
@@ -30,7 +30,10 @@ export function applyOperatorCommand(state: MasterState, c: OperatorCommand): Co
   }
 }
 
-/** A repeated drain does not reset the start time. */
+/**
+ * Returns the fields of the host record that change when draining starts or ends. Draining a host that is already
+ * draining does not reset the start time.
+ */
 export function drainChange(
   state: MasterState,
   host: HostRecord,
@@ -42,7 +45,7 @@ export function drainChange(
   return { draining, drainingAtMs: atMs, drainingFrom: state.placedCount(host.hostId) };
 }
 
-/** Changes all of the hosts, or none. */
+/** Applies `change` to all of the hosts, or to none if any of them is unknown or removed. */
 function updateAll(
   state: MasterState,
   hostIds: readonly HostId[],
@@ -61,8 +64,8 @@ function updateAll(
 }
 
 /**
- * Refused if the new member already votes. Then only the removal of the old member is left, and without it the shard
- * would keep an extra voter.
+ * Cancels an open operation. This is refused if the operation's new member already votes: only the removal of the old
+ * member is left then, and skipping it would leave the shard with an extra voter.
  */
 function cancelOperation(
   state: MasterState,

@@ -23,7 +23,7 @@ export function applyRecoveryCommand(state: MasterState, c: RecoveryCommand): Co
   return ok(c.lineage);
 }
 
-/** `id` of the result: number of adopted shards. Known and invalid ones are skipped. */
+/** Records the reported shards, skipping known and invalid ones. The result's `id` is the number adopted. */
 function adoptShards(state: MasterState, { entries, highestShardId, atMs: createdAtMs }: AdoptShards): CommandResult {
   let adopted = 0;
   if (isReplicaId(highestShardId)) state.nextShardId = Math.max(state.nextShardId, highestShardId + 1);

@@ -1,4 +1,4 @@
-/** Applies the commands that restore a backup as a copy (restored-keyspaces.ts). */
+/** Applies the commands that restore a backup into a new keyspace or shard (see restored-keyspaces.ts). */
 
 import { type CommandResult, ok, refused } from "./result.js";
 import { isIdText, specProblem } from "./state/check.js";
@@ -14,7 +14,7 @@ export function applyRestoredKeyspaceCommand(state: MasterState, c: RestoredKeys
   return c.kind === "finishCopy" ? finishCopy(state, c) : promoteCopy(state, c);
 }
 
-/** `id` of the result: the first shard. */
+/** Creates the shards into which a backup is restored. The result's `id` is the id of the first shard. */
 function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
   const { spec, places, isKeyspace, source, atMs } = c;
   const refusal = createProblem(state, c);
@@ -45,7 +45,8 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
   }));
   const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
-  // `growth` makes earlier versions refuse a backup of shard 0, which they would restore with equal ranges.
+  // Setting `growth` makes earlier versions refuse a backup of shard 0. They would otherwise restore this keyspace with
+  // slot ranges of equal size, which may be wrong.
   if (isKeyspace)
     state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthOf(record) });
   return ok(shardIds[0]);
@@ -72,12 +73,12 @@ function createProblem(state: MasterState, c: Of<"createCopy">): CommandResult |
   return unfit && refused("DL_ERR_NOT_PLACEABLE", `${unfit.hostId} cannot take a replica of app ${spec.app}`);
 }
 
-/** If the name is taken, the shard gets none: its keyspace finds it by its id. */
+/** Returns `name`, or "" if another shard has it. A keyspace refers to its shards by id, so they need no name. */
 function freeName(state: MasterState, name: string): string {
   return state.names.has(name) ? "" : name;
 }
 
-/** `id` of the result: number of shards that were being restored. */
+/** Marks a restore as complete. The result's `id` is the number of shards that were still being restored. */
 function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandResult {
   const keyspace = [...state.keyspaces.values()].find(({ ranges }) => ranges[0]?.shardId === shardId);
   const shards = (keyspace?.ranges ?? [{ shardId }]).flatMap((range) => state.shards.get(range.shardId) ?? []);
@@ -86,7 +87,8 @@ function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandR
   }
   const restoring = shards.filter(isRestoring);
   for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
-  // The registry detects a change by the identity of the record, so the record is replaced.
+  // Store a new record with the same content, because the registry that the masters publish detects changes by
+  // comparing object identity.
   if (keyspace !== undefined) state.keyspaces.set(keyspace.name, { ...keyspace });
   return ok(restoring.length);
 }
@@ -98,7 +100,8 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (!isIdText(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
-  // A copy that replaces the default keyspace becomes the default, even if another was the only one in between.
+  // A restored keyspace that takes over the name of the default keyspace becomes the default, even if another keyspace
+  // was the only one for a while. So `lastOnlyKeyspace` must not be overwritten in that case.
   if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });

@@ -1,10 +1,10 @@
 /**
  * Applies quarantine and release (scrub-commands.ts).
  *
- * Invariants, independent of the master that proposed the command: only a strict minority of a shard's voters is in
- * quarantine, and the others can form a quorum. A shard is quarantined at most once a day, and only `PER_DAY_MAX`
- * shards per day are. If many shards differ at once, the app probably computes different hashes on different hosts, for
- * example during an upgrade, while the states are equal.
+ * Invariants, whichever master proposed the command: only a strict minority of a shard's voters is in quarantine, and
+ * the remaining members can form a quorum. A shard is quarantined at most once a day, and at most `PER_DAY_MAX` shards
+ * are quarantined per day. If the replicas of many shards differ at the same time, their states are probably equal and
+ * the app computes different hashes on different hosts, for example during an upgrade.
  */
 import { quorumSize, roleOf } from "../../shared/types/membership.js";
 import { type CommandResult, ok, refused } from "./result.js";
@@ -63,7 +63,7 @@ function unfit(state: MasterState, { shardId, replicaIds, lineage, cci }: NewQua
   return undefined;
 }
 
-/** Removes entries that are older than a day and whose replicas are no longer members. */
+/** Removes the quarantine records that are older than a day and whose replicas are no longer members. */
 function forgetOld(state: MasterState, atMs: number): void {
   for (const { shardId, replicaIds, atMs: sinceMs } of [...state.quarantines.values()]) {
     const m = state.shards.get(shardId)?.confirmed;

@@ -1,9 +1,10 @@
 /**
  * Applies the commands of shard-commands.ts.
  *
- * Invariants: a shard is recovered only from the membership that the operator saw, and only by a member with data, on
- * the data set on which it was started. The same command ends the shard's open operation. A spec changes only if it is
- * still the one that the caller read. The client key of a removed shard stays in use.
+ * Invariants: a shard is recovered only from the membership that the operator saw. The survivor must be a member with
+ * data, and must still be on the data set on which it was started. The command that starts the recovery also cancels
+ * the shard's open operation. A spec changes only if nobody has changed it since the caller read it. The client key
+ * (the idempotency key of the create request) of a removed shard stays reserved.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
@@ -32,7 +33,7 @@ function changeSpec(
   return updateSpec(state, c.shardId, c.spec);
 }
 
-/** `id` of the result: number of removed shards. */
+/** Removes the records of deleted shards. The result's `id` is the number of records removed. */
 function forgetShards(state: MasterState, shardIds: readonly ShardId[]): CommandResult {
   let forgotten = 0;
   for (const shardId of shardIds) {
@@ -46,7 +47,7 @@ function forgetShards(state: MasterState, shardIds: readonly ShardId[]): Command
 
 type RecoverShards = Extract<ShardLifecycleCommand, { readonly kind: "recoverShards" }>;
 
-/** `id` of the result: number of opened operations. */
+/** Opens a `recover` operation for each shard. The result's `id` is the number of operations opened. */
 function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
   const { entries, lostHosts, reason, atMs } = c;
   if (new Set(entries.map((e) => e.shardId)).size !== entries.length) {
@@ -71,7 +72,7 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
     ] as const;
     const what = { operationId: state.nextOperationId, kind: "recover", shardId, reason, steps } as const;
     state.nextOperationId += 1;
-    // Two calls, because `putShard` deletes the old operation only if it gets no new one.
+    // This takes two calls, because `putShard` deletes the previous operation only if it is not given a new operation.
     state.putShard({ ...shard, operationId: 0 });
     state.putShard({ ...shard, operationId: what.operationId, failure: undefined }, newOperation(what, atMs));
   }

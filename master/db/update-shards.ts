@@ -2,8 +2,9 @@
  * Applies commands to shard records: create, change the spec, delete, confirm the membership.
  *
  * Invariants: the initial members are written once, by the command that creates the shard, so that two masters can
- * never start a shard with different members (M3). The confirmed membership never goes back in (lineage, config change
- * index) (M6). Replica ids come from one counter, which is always above every id ever reported.
+ * never start a shard with different members (simulator invariant M3). The confirmed membership is never replaced by
+ * one with a lower (lineage, config change index) (M6). Replica ids come from one counter, which is always above every
+ * id ever reported.
  */
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -57,7 +58,10 @@ export function createShard(state: MasterState, c: CreateShard): CommandResult {
   return ok(shardId);
 }
 
-/** The result if the client key or the name is already in use; otherwise undefined. */
+/**
+ * Returns the result of the command if its client key (an idempotency key) or its shard name is already in use. Returns
+ * undefined if a new shard can be created.
+ */
 function existingShard(state: MasterState, c: CreateShard): CommandResult | undefined {
   const byKey = c.clientKey === "" ? undefined : state.shards.get(state.clientKeys.get(c.clientKey) ?? 0);
   if (byKey !== undefined) {
@@ -137,7 +141,10 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
   return ok(c.shardId);
 }
 
-/** `id` of the result: number of shards that advanced. Outdated, unknown and invalid entries are skipped. */
+/**
+ * Records the memberships that leaders have reported, skipping outdated, unknown and invalid entries. The result's `id`
+ * is the number of shards that were updated.
+ */
 export function confirmMembership(state: MasterState, entries: readonly ConfirmEntry[]): CommandResult {
   let advanced = 0;
   for (const { shardId, membership } of entries) {
@@ -162,7 +169,7 @@ export function compareMembership(
   return a.lineage - b.lineage || a.configChangeIndex - b.configChangeIndex;
 }
 
-/** Includes removed members. */
+/** Returns the highest replica id in the membership, including the ids of removed members. */
 export function highestReplicaId(m: Membership): ReplicaId {
   let highest = 0;
   for (const group of [m.voters.keys(), m.nonVotings.keys(), m.witnesses.keys(), m.removed]) {

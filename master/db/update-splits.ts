@@ -1,6 +1,7 @@
 /**
- * Applies the commands of splits (splits.ts). The split is the open operation of its parent, which excludes changes of
- * the members. Whatever ends that operation before the publication aborts the split (`closed`).
+ * Applies the commands that split a parent shard into two children (see splits.ts). A split is the parent's open
+ * operation, so the parent's members cannot change meanwhile. If that operation ends for any reason before
+ * `publishSplit` has given the slots to the children, `closed` in update-operations.ts aborts the split.
  */
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
@@ -26,7 +27,7 @@ type Of<K extends SplitCommand["kind"]> = Extract<SplitCommand, { readonly kind:
 const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => {
   return { kind, targets: [], expectedLineage: 0, expectedCci: 0 };
 });
-/** A higher id in a report is refused, so that it cannot exhaust the counter. */
+/** Higher split ids are refused, so that one wrong report cannot exhaust the counter of operation ids. */
 const SPLIT_ID_MAX = 2 ** 48;
 
 export function applySplitCommand(state: MasterState, c: SplitCommand): CommandResult {
@@ -42,7 +43,7 @@ export function applySplitCommand(state: MasterState, c: SplitCommand): CommandR
   return refused("DL_ERR_FENCED", `split ${c.splitId} is ${split.stage}`);
 }
 
-/** `id` of the result: the split. */
+/** Opens the operation that splits a shard. The result's `id` is the id of the split. */
 function beginSplit(state: MasterState, c: Of<"beginSplit">): CommandResult {
   const { shardId, atSlot, atMs } = c;
   const shard = state.shards.get(shardId);
@@ -123,7 +124,10 @@ function publish(state: MasterState, split: SplitRecord, atMs: number): CommandR
   return ok(split.splitId);
 }
 
-/** A repair of the parent may have ended the operation of a published split. */
+/**
+ * Marks a published split as done, or an aborted split as undone. Even a published split may have no open operation any
+ * more, because the operation may have been ended so that the parent can be repaired.
+ */
 function end(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
   const { shardId, splitId, stage, children } = split;
   state.splits.set(shardId, { ...split, stage: stage === "published" ? "done" : "undone", changedAtMs: atMs });
@@ -167,7 +171,7 @@ function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
   return ok(splitId);
 }
 
-/** A new target also ends the backoff after failed splits. */
+/** Sets the number of shards that the keyspace should grow to. This also ends the backoff after failed splits. */
 function setWantedShards(state: MasterState, c: Of<"setWantedShards">): CommandResult {
   const { wanted, allowsPause } = c;
   const keyspace = state.keyspaces.get(c.keyspace);

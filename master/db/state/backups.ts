@@ -1,27 +1,27 @@
 /**
- * What shard 0 remembers of backups of all shards, so that every master knows their results, and which scheduled one is
- * due, also after a restart. The backups themselves are in directories.
+ * The history of full backups, which is stored in shard 0. Every master therefore knows the results of past backups and
+ * which scheduled backup is due, even after a restart. The backup data itself is stored in directories.
  *
- * Invariant: a former leader that ends its backup late does not hide the result of a later one.
+ * Invariant: if a former leading master finishes its backup late, that does not hide the result of a newer backup.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { clip } from "./check.js";
 
 export interface BackupRecord {
   readonly id: string;
-  /** Replica id of the master that made it. */
+  /** Replica id of the master that made the backup. */
   readonly masterId: number;
-  /** "" for a download. */
+  /** The directory to which the backup was written; "" if it was downloaded instead. */
   readonly directory: string;
   readonly startedAtMs: number;
-  /** 0 while it runs. */
+  /** 0 while the backup is running. */
   readonly endedAtMs: number;
   /** Why the backup is incomplete. Empty if the backup is complete or still running. */
   readonly error: string;
 }
 
 export interface BackupScheduleRecord {
-  /** Scheduled times up to this one need no backup any more; 0 = no master has had a schedule. */
+  /** The schedule has been handled up to this time, so no earlier backup is due. 0 if no master has had a schedule. */
   readonly doneUntilMs: number;
   /** True if a master has begun the backup for the next scheduled time. */
   readonly isBegun: boolean;
@@ -32,7 +32,7 @@ export interface BackupHistory {
   /** The last backup that has ended, complete or not. */
   readonly last: BackupRecord | undefined;
   readonly lastComplete: BackupRecord | undefined;
-  /** When the last failure ended; 0 = never. */
+  /** The time at which the last failed backup ended; 0 if no backup has failed. */
   readonly failedAtMs: number;
   readonly schedule: BackupScheduleRecord;
 }
@@ -58,12 +58,14 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
   const { id, directory, error } = c.backup;
   const backup = { ...c.backup, id: clip(id), directory: clip(directory), error: clip(error) };
   if (backup.endedAtMs === 0) return backup.id === history.last?.id ? history : { ...history, running: backup };
-  // The backup that was running is the latest whatever its time is, because the clock may have been set back.
+  // The backup that was recorded as running counts as the newest regardless of its start time, because the clock may
+  // have been set back.
   const wasRunning = backup.id === history.running?.id;
   const follows = (other: BackupRecord | undefined): boolean =>
     wasRunning || other === undefined || other.startedAtMs <= backup.startedAtMs;
   const isComplete = backup.error === "";
-  // A new leader may consider a backup interrupted although its master has just recorded it as complete.
+  // A new leading master may record a backup as interrupted just after the master that made it has recorded it as
+  // complete. Keep the success.
   if (!isComplete && backup.id === history.lastComplete?.id) return history;
   const isLast = follows(history.last);
   const lastComplete = isComplete && follows(history.lastComplete) ? backup : history.lastComplete;
@@ -77,7 +79,8 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
 }
 
 /**
- * Alerts compare the times of the last failure and the last success, so these are kept in order even if clocks differ.
+ * Returns the new value of `failedAtMs`. Alerts compare it with the end of the last complete backup, so it is adjusted
+ * to keep the two in their true order even if the masters' clocks differ.
  */
 function failedAtOf(last: BackupRecord | undefined, lastComplete: BackupRecord | undefined, beforeMs: number): number {
   const completeAtMs = lastComplete?.endedAtMs ?? 0;

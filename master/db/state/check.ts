@@ -1,10 +1,10 @@
 /**
- * Checks of values in commands. All masters must come to the same result, so a limit must not change without a new
- * feature level.
+ * Validates the values in commands. All masters must accept and refuse the same commands, so a limit must not change
+ * without a new feature level.
  */
 import type { ShardSpec } from "./types.js";
 
-/** Higher ids are refused, so that one wrong report cannot exhaust the counter. */
+/** Higher replica ids are refused, so that one wrong report cannot exhaust the id counter. */
 const REPLICA_ID_MAX = 2 ** 48;
 const TEXT_MAX = 512;
 const ID_TEXT_MAX = 256;

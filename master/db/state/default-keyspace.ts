@@ -1,6 +1,7 @@
 /**
- * The default keyspace, for clients that name no keyspace. It is the most recent keyspace that was at some time the
- * only one. Keyspaces restored as copies do not count.
+ * Determines the default keyspace, which clients use if they do not name a keyspace. The default is the keyspace that
+ * was most recently the only one in the deployment. Keyspaces that were restored from a backup do not count until they
+ * are promoted to ordinary keyspaces.
  *
  * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it.
  */
@@ -13,19 +14,25 @@ function ordinaryNames({ keyspaces }: Keyspaces): string[] {
   return [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true).map(({ name }) => name);
 }
 
-/** Call it just before an ordinary keyspace is added. */
+/**
+ * If there is exactly one ordinary keyspace, records it so that it remains the default. Must be called just before
+ * another ordinary keyspace is added.
+ */
 export function rememberOnlyKeyspace(state: MasterState): void {
   const [only, ...others] = ordinaryNames(state);
   if (only !== undefined && others.length === 0 && supports(state, "commandsOf04")) state.lastOnlyKeyspace = only;
 }
 
-/** The default among several keyspaces. Undefined if there is no default, or at most one keyspace. */
+/**
+ * Returns the name of the default keyspace. Undefined if there is no default, or if there are fewer than two ordinary
+ * keyspaces.
+ */
 export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
   const names = ordinaryNames(db);
   return names.length > 1 && names.includes(db.lastOnlyKeyspace) ? db.lastOnlyKeyspace : undefined;
 }
 
-/** What the creation of a keyspace means for clients that name none, as lines of a plan. */
+/** Returns lines that tell an operator how creating this keyspace affects clients that name no keyspace. */
 export function defaultAfterCreation(db: MasterView, name: string): string[] {
   const names = ordinaryNames(db);
   if (names.length === 0 || names.includes(name)) return [];
@@ -35,7 +42,7 @@ export function defaultAfterCreation(db: MasterView, name: string): string[] {
   return name === db.lastOnlyKeyspace ? [`new clients that name no keyspace use ${name} again`] : [];
 }
 
-/** What the deletion of a keyspace means for clients that name none, as lines of a plan. */
+/** Returns lines that tell an operator how deleting this keyspace affects clients that name no keyspace. */
 export function defaultAfterDeletion(db: MasterView, name: string): string[] {
   const names = ordinaryNames(db);
   if (!names.includes(name)) return [];

@@ -1,9 +1,10 @@
 /**
- * Keyspaces: the records that say which shard has which slots, and the commands that change them. update-keyspaces.ts
- * applies these commands.
+ * The records of keyspaces, and the commands that change them. Every object key maps to one of a fixed number of slots,
+ * and a keyspace assigns each range of slots to one shard. update-keyspaces.ts applies the commands.
  *
- * Invariants: the ranges of a keyspace cover every slot once. A range whose shard is created keeps its bounds and this
- * shard, because the objects are there, until a split replaces it by two (splits.ts).
+ * Invariants: the ranges of a keyspace cover every slot exactly once. Once a range has a shard, neither its bounds nor
+ * its shard change, because its objects are stored there. Only a split replaces it, with two smaller ranges
+ * (splits.ts).
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { firstSlotOf, SLOTS } from "../../../shared/codec/slots.js";
@@ -28,13 +29,16 @@ export const KEYSPACE_SHARDS_MAX = 1_024;
 
 export interface KeyspaceRecord {
   readonly name: string;
-  /** The spec of its shards. Its name is that of the keyspace; the shards get the suffixes -1, -2, and so on. */
+  /** The spec for the keyspace's shards. `spec.name` is the keyspace's name, to which shards add -1, -2, and so on. */
   readonly spec: ShardSpec;
   readonly ranges: readonly SlotRange[];
   readonly createdAtMs: number;
-  /** Set for a keyspace that was restored from a backup as a copy (restored-keyspaces.ts). */
+  /** Set for a keyspace that was restored from a backup and has not been promoted yet (restored-keyspaces.ts). */
   readonly isCopy?: true;
-  /** Absent until the keyspace is to grow, because masters below feature level 4 cannot store it. See `growthOf`. */
+  /**
+   * The settings and state for splitting shards. Absent until they are needed, because masters below feature level 4
+   * cannot store them. Read them through `growthOf`, which supplies the defaults.
+   */
   readonly growth?: Growth;
 }
 
@@ -50,9 +54,9 @@ export type KeyspaceCommand =
   | {
       readonly kind: "createKeyspace";
       readonly spec: ShardSpec;
-      /** One for each range. 0: a new shard; otherwise an existing shard that already has the objects of the range. */
+      /** One id for each slot range: an existing shard that already has the range's objects, or 0 for a new shard. */
       readonly shardIds: readonly ShardId[];
-      /** Masters choose the number of shards from now on. Version 2 of the command, from feature level 4 on. */
+      /** Lets the masters choose the number of shards. Needs version 2 of the command, and feature level 4. */
       readonly isAuto?: true;
       readonly atMs: number;
     }
@@ -61,11 +65,14 @@ export type KeyspaceCommand =
       readonly kind: "createKeyspaceShard";
       readonly keyspace: string;
       readonly firstSlot: number;
-      /** `replicaId` is ignored. */
+      /** The hosts of the initial members. Their `replicaId` is ignored. */
       readonly places: readonly ReplicaPlace[];
       readonly atMs: number;
     }
-  /** Changes the keyspace and all its shards, or nothing. Fields that are absent stay as each shard has them. */
+  /**
+   * Changes the member counts or placement rules of the keyspace and all its shards atomically. For a field that is
+   * absent from `members`, each shard keeps its current value.
+   */
   | {
       readonly kind: "changeKeyspace";
       readonly keyspace: string;
@@ -111,19 +118,19 @@ export function growthOf({ growth, ranges }: KeyspaceRecord): Growth {
   );
 }
 
-/** True if these are the first slots of ranges that cover every slot once. */
+/** True if the numbers are valid first slots for a keyspace's ranges: they start at 0, rise, and are below `SLOTS`. */
 export function areFirstSlots(firstSlots: readonly number[]): boolean {
   return firstSlots[0] === 0 && firstSlots.every((slot, i) => slot < (firstSlots[i + 1] ?? SLOTS));
 }
 
-/** The ranges of a keyspace with both ends, in order, each with its shard (0 = not created yet). */
+/** Returns each range of the keyspace in order, as its shard id (0 = not created yet) and its first and last slot. */
 export function slotsOf({ name, ranges }: KeyspaceRecord): (readonly [ShardId, ShardSlots])[] {
   return ranges.map(({ firstSlot, shardId }, i) => {
     return [shardId, { keyspace: name, firstSlot, lastSlot: (ranges[i + 1]?.firstSlot ?? SLOTS) - 1 }];
   });
 }
 
-/** The slots of all shards that belong to keyspaces. */
+/** Maps each shard that belongs to a keyspace to its range of slots. */
 export function slotsByShard(keyspaces: ReadonlyTable<string, KeyspaceRecord>): ReadonlyMap<ShardId, ShardSlots> {
   return new Map([...keyspaces.values()].flatMap(slotsOf));
 }
@@ -162,10 +169,10 @@ export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
   w.u64(c.atMs);
 }
 
-/** The order on disk. */
+/** The fields in the order in which they are encoded. */
 const FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
 
-/** All fields, and then one byte for each that says whether it is given. */
+/** Writes all fields, with zero values for the absent ones, and then one byte per field that says if it is present. */
 function writeSomeMembers(w: ByteWriter, members: Partial<ShardDefaults>): void {
   writeDefaults(w, { voters: 0, nonVotings: 0, witnesses: 0, placement: [], ...members });
   for (const field of FIELDS) w.u8(field in members ? 1 : 0);

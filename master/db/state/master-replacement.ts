@@ -1,7 +1,7 @@
 /**
- * The record with which a leading master announces that it replaces a master at the same address
- * (master/members/empty-masters.ts). Between the removal of the old member and the addition of the new one, only this
- * record tells the next leader that the address is wanted.
+ * Records that the leading master is replacing another master with a new one at the same address
+ * (master/members/empty-masters.ts). If the leadership changes after the old member is removed and before the new
+ * member is added, only this record tells the next leader that a member at this address must be added.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
@@ -11,10 +11,11 @@ export interface MasterReplacement {
   /** The member whose data is lost. */
   readonly oldId: ReplicaId;
   /**
-   * The next unused replica id when the replacement began. Once any member has had it, the new master has been added.
+   * The next unused replica id at the time when the replacement began. Once a current or former member has this id, the
+   * new master has been added.
    */
   readonly newId: ReplicaId;
-  /** Lineage of shard 0. A recovery ends the replacement. */
+  /** The lineage of shard 0 when the replacement began. A recovery of shard 0 ends the replacement. */
   readonly lineage: number;
 }
 

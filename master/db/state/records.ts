@@ -30,7 +30,7 @@ export const LIST_ITEMS_MAX = 4096;
 /** Version of a shard spec in a command. Version 2 appends witnesses and placement rules. Snapshots use version 2. */
 export type RecordVersion = 1 | 2;
 
-// The index of a word is its number on disk: append only.
+// In the following lists, a value's index is its number on disk, so new values must be appended.
 const OPERATION_KINDS: readonly OperationKind[] = [
   "create",
   "makeUp",
@@ -150,7 +150,10 @@ export function writeSpec(w: ByteWriter, s: ShardSpec, version: RecordVersion): 
   writeList(w, s.placement, writeText);
 }
 
-/** One literal, because spreading one object into a larger one gives each result its own hidden class of 300 bytes. */
+/**
+ * Reads a shard spec. The result is built as a single object literal, because spreading one object into a larger one
+ * would give each result its own V8 hidden class, which takes 300 bytes.
+ */
 export function readSpec(r: ByteReader, version: RecordVersion): ShardSpec {
   return {
     name: r.text(),

@@ -1,10 +1,12 @@
 /**
- * Restored keyspaces and shards, called copies: new shards whose first replicas come from a backup. `createCopy`
- * assigns the ids and one host for each shard. The restore sends the data to these hosts, normal repair adds the other
- * members, and `finishCopy` shows the keyspace to clients. `promoteCopy` makes it an ordinary keyspace.
+ * The commands that restore a backup into a new keyspace or shard, which the code calls a "copy". `createCopy` assigns
+ * the ids and one host for each new shard. The restore sends the backup's data to these hosts, and normal repair adds
+ * the other members. `finishCopy` then makes the keyspace visible to clients, and `promoteCopy` turns it into an
+ * ordinary keyspace.
  *
- * Invariants: a shard of a copy has no `create` operation, so it never starts empty. Its only initial member is written
- * once. Until `finishCopy` its client key names the source, so that a repeated restore finds its own shards.
+ * Invariants: a restored shard has no `create` operation, so it never starts empty. Its only initial member is written
+ * once. Until `finishCopy`, its `clientKey` names the backup, so that a repeated restore finds the shards that it has
+ * already created.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -16,23 +18,26 @@ import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
 export type RestoredKeyspaceCommand =
   | {
       readonly kind: "createCopy";
-      /** Its name is that of the keyspace, or of the only shard. */
+      /** `spec.name` is the name of the new keyspace, or of the shard if a single shard is restored. */
       readonly spec: ShardSpec;
       /** The first replica of each shard, in the order of the slots. `replicaId` is ignored. */
       readonly places: readonly ReplicaPlace[];
       readonly isKeyspace: boolean;
-      /** Identifies the backup and the part of it. */
+      /** Identifies the backup, and which part of the backup is restored. */
       readonly source: string;
-      /** One for each place. Default: equal ranges. Version 2 of the command, from feature level 4 on. */
+      /**
+       * The first slot of each shard, in the order of `places`. By default all slot ranges have the same size. Needs
+       * version 2 of the command, and feature level 4.
+       */
       readonly firstSlots?: readonly number[];
       readonly atMs: number;
     }
-  /** `shardId` is the first shard of the copy. */
+  /** Marks the restore as complete. `shardId` is the first of the restored shards. */
   | { readonly kind: "finishCopy"; readonly shardId: ShardId; readonly reason: string; readonly atMs: number }
   | {
       readonly kind: "promoteCopy";
       readonly keyspace: string;
-      /** Its name from now on. */
+      /** The new name of the keyspace. */
       readonly name: string;
       readonly reason: string;
       readonly atMs: number;
@@ -44,12 +49,12 @@ export function restoringKey(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
 
-/** True for a shard whose restore into a copy is in progress, or was interrupted. */
+/** True if the shard is being restored from a backup, or if that restore was interrupted. */
 export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): boolean {
   return shard?.clientKey.startsWith(RESTORING) === true;
 }
 
-/** "" for an ordinary keyspace. */
+/** Returns whether the restore of a keyspace is in progress or complete; "" for an ordinary keyspace. */
 export function copyStateOf(
   { isCopy, ranges }: KeyspaceRecord,
   shards: ReadonlyTable<ShardId, ShardRecord>,

@@ -1,7 +1,7 @@
 /**
- * Stores equal parts of shard records as one object. 300,000 shards refer to only a few thousand hosts and data sets
- * and a few kinds of settings, but each decoded record has its own copies, which would take most of a master's memory.
- * Sharing changes no value.
+ * Interns the parts of shard records, so that equal parts are stored as one object. 300,000 shards refer to only a few
+ * thousand hosts and data sets, and to a few kinds of settings. But each decoded record has its own copies of them,
+ * which would take most of a master's memory. Interning changes no value.
  */
 import type { ReplicaSettings } from "../../../shared/types/control.js";
 import { type Membership, NO_MEMBERS } from "../../../shared/types/membership.js";
@@ -21,7 +21,10 @@ export class Sharing {
   readonly #texts = new Map<string, string>();
   readonly #settings = new Map<string, ReplicaSettings>();
 
-  /** `before`: the record that is replaced. Its parts are already shared. */
+  /**
+   * Returns an equal record whose parts are interned. Parts that are identical to those of `before`, the record that it
+   * replaces, are interned already.
+   */
   shard(record: ShardRecord, before: ShardRecord | undefined): ShardRecord {
     const { spec, confirmed, dataSets, bootstrap } = record;
     return {

@@ -1,11 +1,13 @@
 /**
- * Snapshot of shard 0: a header, records of `u8 section, u32 length, body`, and a final record with their number, in
- * chunks of at most 64 KiB. The encoder reads an immutable view, so commands can be applied meanwhile. The decoder
- * accepts chunks of any size. Equal states have equal bytes, which the state hash relies on. The engine protects the
- * bytes with block CRCs.
+ * Encodes and decodes the snapshot of shard 0. A snapshot has a header, records of the form
+ * `u8 section, u32 length, body`, and a final record that holds the number of records. It is written in chunks of at
+ * most 64 KiB. The encoder reads an immutable view, so commands can be applied meanwhile. The decoder accepts chunks of
+ * any size. Equal states have equal bytes, which the state hash relies on. The engine protects the bytes with block
+ * CRCs.
  *
- * In every version the head begins with revision, deployment and feature level. So a master that cannot read a newer
- * snapshot can at least say which version it needs. Therefore a new snapshot version requires a new feature level.
+ * In every snapshot version, the first record (the head) begins with the revision, the deployment id and the feature
+ * level. So a master that cannot read a newer snapshot can still tell from the feature level which Drumline version is
+ * needed. For this to work, a new snapshot version requires a new feature level.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32 } from "../../../shared/codec/mix.js";
@@ -64,7 +66,7 @@ const SECTION = {
   formerSlots: 19,
 } as const;
 
-/** Encodes a view. The caller may keep the chunks. */
+/** Encodes the state as snapshot chunks. Their memory is not reused, so the caller may keep them. */
 export function* encodeSnapshot(view: MasterView): Generator<Uint8Array, void, undefined> {
   const out = new ByteWriter(CHUNK_BYTES_MAX + 4096);
   const record = new ByteWriter(4096);
@@ -122,7 +124,7 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   ];
 }
 
-/** Removes complete chunks from the buffer. The rest stays there, unless `all` is set. */
+/** Yields the full chunks in the buffer and removes them. The remainder is yielded too if `all` is set. */
 function* cut(out: ByteWriter, all: boolean): Generator<Uint8Array> {
   const bytes = out.finish();
   let at = 0;
@@ -314,7 +316,7 @@ function unknownVersion(version: number): MalformedError {
   return new MalformedError(`snapshot version ${version}, expected ${SNAPSHOT_VERSION}`);
 }
 
-/** `head` is the first record of a snapshot with a newer version. */
+/** Returns the error for a snapshot with a newer version, based on the feature level in its first record, `head`. */
 function whyUnreadable(version: number, head: ByteReader): Error {
   head.u64();
   head.u64();
@@ -322,7 +324,7 @@ function whyUnreadable(version: number, head: ByteReader): Error {
   return level > FEATURE_LEVEL ? new OpError("DL_ERR_VERSION", newerNeeded(level)) : unknownVersion(version);
 }
 
-/** 16 hexadecimal digits. Equal on all masters at the same applied index. */
+/** Hashes the state to 16 hexadecimal digits. The hash is equal on all masters at the same applied index. */
 export function stateHash(view: MasterView): string {
   let a = 0x811c9dc5;
   let b = 0x9e3779b9;

@@ -1,5 +1,6 @@
 /**
- * Publishes or aborts a split that is being prepared, and ends it. Both outcomes create shard records for the children.
+ * The two outcomes of a prepared split: it is published (the children take over the parent's slots) or aborted. Both
+ * outcomes create shard records for the children. This file also cleans up the split records of deleted shards.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { growthOf } from "./keyspaces.js";
@@ -7,7 +8,10 @@ import { retirementOf, type SplitChild, type SplitRecord } from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
-/** The children are recorded as deleted shards, so that the planner removes the replicas that hosts have created. */
+/**
+ * Aborts a split, and counts the failure for its keyspace. The children are recorded as deleted shards, so that the
+ * planner removes the replicas that hosts have already created for them.
+ */
 export function abortSplit(state: MasterState, split: SplitRecord, atMs: number): void {
   const parent = state.shards.get(split.shardId);
   if (parent === undefined) return;
@@ -21,18 +25,18 @@ export function abortSplit(state: MasterState, split: SplitRecord, atMs: number)
   state.keyspaces.set(keyspace.name, { ...keyspace, growth: failed });
 }
 
-/** The children get the slots of the parent, and the spec that it has now. */
+/** Gives the parent's slots to the children, and records them as shards with the parent's current spec. */
 export function publishSplit(state: MasterState, split: SplitRecord, atMs: number): void {
   const parent = state.shards.get(split.shardId);
   const keyspace = state.keyspaces.get(split.keyspace);
   if (parent === undefined || keyspace === undefined) return;
   const growth = growthOf(keyspace);
-  // Each earlier split has added one range, and used two shard numbers.
+  // Count the numbers that are already used in shard names. Each earlier split has added one range, but two names.
   const used = 2 * keyspace.ranges.length - growth.createdShards;
   for (const [at, child] of split.children.entries()) {
     const name = `${keyspace.name}-${used + at + 1}`;
     const spec = { ...parent.spec, name: state.names.has(name) ? "" : name };
-    // A recovery of the masters may have adopted the child.
+    // The child may have a record already, if the masters adopted it from host reports when they were recovered.
     const known = state.shards.get(child.shardId);
     state.putShard(known ? { ...known, spec, specRevision: state.revision } : recordOf(state, child, spec, atMs));
   }
@@ -42,14 +46,20 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   state.splits.set(split.shardId, { ...split, stage: "published", changedAtMs: atMs });
 }
 
-/** The record of a retired shard outlives it, because it tells which backups are older than the children. */
+/**
+ * Updates the split record of a shard that is being deleted. If the shard was retired by a split, the record is kept,
+ * because it tells which backups are older than the children. Otherwise it is removed.
+ */
 export function endSplitOfDeleted(state: MasterState, shardId: ShardId): void {
   const split = retirementOf(state, shardId);
   if (split === undefined) state.splits.delete(shardId);
   else state.splits.set(shardId, { ...split, stage: "done" });
 }
 
-/** Removes the records of deleted shards of which no descendant is left. Children have later splits than their parent. */
+/**
+ * Removes the split records of deleted shards that have no descendant left. A child's split always has a higher id than
+ * its parent's, so visiting the newest splits first handles children before their parents.
+ */
 export function pruneSplits(state: MasterState): void {
   const isKept = (shardId: ShardId): boolean => state.shards.get(shardId)?.tombstone === false;
   for (const { shardId, children } of [...state.splits.values()].sort((a, b) => b.splitId - a.splitId)) {
@@ -58,7 +68,7 @@ export function pruneSplits(state: MasterState): void {
   }
 }
 
-/** A child has no `create` operation and no initial members, so it never starts empty. */
+/** Builds a child's shard record. It has no `create` operation and no initial members, so it never starts empty. */
 function recordOf(state: MasterState, child: SplitChild, spec: ShardSpec, atMs: number): ShardRecord {
   return {
     shardId: child.shardId,

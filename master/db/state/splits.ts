@@ -1,6 +1,7 @@
 /**
- * Splits of shards: their records, and the commands that change them (docs/internals/splitting.md). update-splits.ts
- * applies these commands.
+ * The records of shard splits, and the commands that change them (docs/internals/splitting.md). A split replaces a
+ * parent shard with two children, which are "published" when they take over the parent's slots. update-splits.ts
+ * applies the commands.
  *
  *   preparing ─ publishSplit → published ─ endSplit → done
  *       └ its operation ends → aborted ─── endSplit → undone
@@ -17,21 +18,21 @@ import { readList, readPlace, readWord, writeList, writePlace } from "./records.
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaPlace, ShardRecord } from "./types.js";
 
-/** The index is the number on disk: append only. */
+/** A stage's index in this list is its number on disk, so new stages must be appended. */
 const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
 
 export type SplitStage = (typeof STAGES)[number];
 
-/** The last split of a shard. It stays for as long as the shard or one of its descendants does. */
+/** The last split of a shard. The record is kept for as long as the shard or one of its descendants exists. */
 export interface SplitRecord {
-  /** The parent. */
+  /** The parent: the shard that is split. */
   readonly shardId: ShardId;
-  /** Also the id of its operation. */
+  /** The id of the split, which is also the id of its operation. */
   readonly splitId: number;
   /** "" if the keyspace was deleted without its shards. */
   readonly keyspace: string;
   readonly stage: SplitStage;
-  /** Two, in the order of their slots. */
+  /** The two new shards, in the order of their slots. */
   readonly children: readonly SplitChild[];
   /** The split is aborted if it is not published within this time. */
   readonly pauseMaxMs: number;
@@ -40,7 +41,7 @@ export interface SplitRecord {
   readonly changedAtMs: number;
 }
 
-/** Both ends are included. */
+/** A range of slots. Both ends are inclusive. */
 export interface SlotBounds {
   readonly firstSlot: number;
   readonly lastSlot: number;
@@ -58,9 +59,9 @@ export interface Growth {
   /** The number of shards at creation. A repeated request to create the keyspace is compared with it. */
   readonly createdShards: number;
   readonly wasCreatedAuto: boolean;
-  /** Masters split shards until the keyspace has this many. 0 = only on an operator's command. */
+  /** The masters split shards until the keyspace has this many. With 0, shards are split only on an admin request. */
   readonly wanted: number | "auto";
-  /** The operator has accepted long pauses on the way to `wanted`. */
+  /** True if the operator has accepted that the splits needed to reach `wanted` may pause shards for a long time. */
   readonly allowsPause: boolean;
   /** Number of splits that were aborted since the last published split, and the time of the last abort. */
   readonly failures: number;
@@ -68,7 +69,7 @@ export interface Growth {
 }
 
 export type SplitCommand =
-  /** Opens the operation. Ids are assigned when the command is applied. */
+  /** Opens the split's operation. The ids of the split and the children are assigned when the command is applied. */
   | {
       readonly kind: "beginSplit";
       readonly shardId: ShardId;
@@ -77,7 +78,10 @@ export type SplitCommand =
       /** The confirmed membership for which the split was planned. */
       readonly lineage: number;
       readonly cci: Index;
-      /** The last split that the shard reports. Masters that were restored from a backup may not know it. */
+      /**
+       * The id of the last split that the shard reports. The new split gets a higher id, even if the masters were
+       * restored from a backup and do not know that split.
+       */
       readonly afterSplitId: number;
       readonly pauseMaxMs: number;
       readonly reason: string;
@@ -85,9 +89,12 @@ export type SplitCommand =
     }
   /** Gives the slots to the children. */
   | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
-  /** Records that the shards have obeyed the publication or the abort. */
+  /** Records that the shards have carried out the publication or the abort, so that none of them is frozen. */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
-  /** Records a split that a retired shard reports. Its children are ordinary shards until then. */
+  /**
+   * Records a split that a retired shard reports, but that shard 0 does not know because it was restored from an older
+   * backup. Until then, the children are treated as ordinary shards.
+   */
   | {
       readonly kind: "adoptSplit";
       readonly shardId: ShardId;
@@ -106,7 +113,7 @@ export type SplitCommand =
 
 type Splits = { readonly splits: ReadonlyTable<ShardId, SplitRecord> };
 
-/** True while a shard of the split may be frozen. */
+/** True until the split is done or undone. While it is open, its shards may be frozen and serve no requests. */
 export function isSplitOpen({ stage }: SplitRecord): boolean {
   return stage !== "done" && stage !== "undone";
 }
@@ -115,7 +122,10 @@ export function openSplits({ splits }: Splits): SplitRecord[] {
   return splits.size === 0 ? [] : [...splits.values()].filter(isSplitOpen);
 }
 
-/** The split in which the shard has given its slots away; undefined if the shard is not retired. */
+/**
+ * Returns the split in which the shard gave its slots to its children, which "retired" the shard. Undefined if the
+ * shard is not retired.
+ */
 export function retirementOf({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
   const split = splits.get(shardId);
   return split?.stage === "published" || split?.stage === "done" ? split : undefined;
@@ -131,7 +141,7 @@ export function retiredShardsOf(
   return kept.map(({ shardId }) => shardId).sort((a, b) => a - b);
 }
 
-/** The slots of the parent. */
+/** Returns the range of slots that the parent had, which is the union of the children's ranges. */
 export function boundsOfSplit({ children }: SplitRecord): SlotBounds {
   return { firstSlot: children[0]?.firstSlot ?? 0, lastSlot: children.at(-1)?.lastSlot ?? 0 };
 }

@@ -35,8 +35,8 @@ export interface MasterView {
   readonly deploymentId: number;
   readonly featureLevel: number;
   /**
-   * The last lineage of shard 0 that an operator confirmed. Under a higher one nothing is planned (see
-   * update-recovery.ts).
+   * The last lineage of shard 0 that an operator has confirmed. After a recovery of the masters the lineage is higher,
+   * and the masters plan no changes until it is confirmed (see update-recovery.ts).
    */
   readonly confirmedLineage: number;
   readonly nextShardId: ShardId;
@@ -48,9 +48,9 @@ export interface MasterView {
    * Bandwidth of each host for sending and for receiving snapshots, in bytes per second; 0 = the host's own setting.
    */
   readonly snapshotRate: number;
-  /** Undefined: no operator has set any. */
+  /** The defaults for new shards; undefined if no operator has set any. */
   readonly shardDefaults: ShardDefaults | undefined;
-  /** The last replacement of a master that began. It may have ended. */
+  /** The most recently started replacement of a master. It may have finished already. */
   readonly masterReplacement: MasterReplacement | undefined;
   readonly scheduler: Scheduler;
   readonly backups: BackupHistory;
@@ -59,21 +59,30 @@ export interface MasterView {
   /** Number of deleted shards in `shards`. */
   readonly tombstones: number;
   readonly keyspaces: ReadonlyTable<string, KeyspaceRecord>;
-  /** By the id of the parent. */
+  /** The last split of each shard, keyed by the id of the shard that was split. */
   readonly splits: ReadonlyTable<ShardId, SplitRecord>;
-  /** The slots of shards that have outlived a keyspace with unequal ranges, for the next keyspace that takes them. */
+  /**
+   * The former slot ranges of shards whose keyspace was deleted, if its ranges had unequal sizes. A new keyspace that
+   * is created from these shards gets the same ranges.
+   */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
-  /** The keyspace that was the only one when another was last added; "" if none. It may be deleted. */
+  /**
+   * The keyspace that was the only one when a second keyspace was last added; "" if there is none. It is the default
+   * keyspace (default-keyspace.ts), unless it has been deleted since.
+   */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */
   readonly operations: ReadonlyTable<number, Operation>;
   readonly quarantines: ReadonlyTable<ShardId, Quarantine>;
   /** Finished operations, oldest first. The number is limited. */
   readonly history: readonly Operation[];
-  /** Newest last. The number is limited. */
+  /** The event log, newest last. Its length is limited. */
   readonly events: readonly EventRecord[];
   readonly clientKeys: ReadonlyTable<string, ShardId>;
-  /** Client keys of removed shards, only the newest `LIMITS.spentKeysMax`. `clientKeys` contains them, too. */
+  /**
+   * The client keys (idempotency keys of create requests) of removed shards. Only the newest `LIMITS.spentKeysMax` are
+   * kept. They are in `clientKeys`, too.
+   */
   readonly spentKeys: ReadonlyTable<ShardId, string>;
   readonly names: ReadonlyTable<string, ShardId>;
   /** Number of replicas that each host has or will get, according to the committed state including open operations. */
@@ -133,8 +142,8 @@ export class MasterState {
   }
 
   /**
-   * Stores a shard with its open operation, and updates the indexes. Without `operation`, an operation that the record
-   * still names stays as it is.
+   * Stores a shard record and its open operation, and updates the indexes. If `operation` is omitted, the stored
+   * operation is kept if the record still refers to it, and is deleted otherwise.
    */
   putShard(given: ShardRecord, operation?: Operation): void {
     const before = this.#shards.get(given.shardId);
@@ -157,8 +166,8 @@ export class MasterState {
   }
 
   /**
-   * Keeps the client key of a removed shard in use. Beyond `LIMITS.spentKeysMax` keys, those of the lowest shard ids
-   * are evicted and can be used again.
+   * Keeps the client key of a removed shard reserved. With more than `LIMITS.spentKeysMax` such keys, the keys of the
+   * lowest shard ids are evicted and can be used again.
    */
   spendKey(shardId: ShardId, clientKey: string): void {
     this.#spentKeys.set(shardId, clientKey);
@@ -224,7 +233,7 @@ function toggle(table: Table<string, ShardId>, key: string, shardId: ShardId, on
   else if (table.get(key) === shardId) table.delete(key);
 }
 
-/** The confirmed members with their hosts, or the initial ones while no leader has reported. */
+/** Yields the shard's confirmed members with their hosts, or its initial members if no leader has reported yet. */
 export function* membersOfShard(
   shard: Pick<ShardRecord, "confirmed" | "bootstrap">,
 ): Generator<readonly [ReplicaId, HostId]> {
@@ -232,7 +241,7 @@ export function* membersOfShard(
   else for (const { replicaId, hostId } of shard.bootstrap) yield [replicaId, hostId];
 }
 
-/** Hosts that have a member of the shard, or get one from its open operation. */
+/** Returns the hosts that have a member of the shard, or will get one from the shard's open operation. */
 export function placesOf(shard: ShardRecord, operation: Operation | undefined): ReadonlySet<HostId> {
   const hosts = new Set<HostId>();
   if (shard.tombstone) return hosts;

@@ -1,9 +1,9 @@
 /**
- * Decides which newer commands and rules may be used in shard 0. A master that does not know a command refuses an entry
- * that the others apply, so its state would permanently differ.
+ * Decides which newer commands and rules may be used in shard 0. A master that does not know a command would refuse an
+ * entry that the other masters apply, and its state would differ permanently.
  *
- * To add a command, add a row with its kind to FEATURES (shared/types/features.ts). Store.propose refuses it below that
- * level. Code that has an alternative, or wants to explain the refusal, calls `supports` first.
+ * To add a command, add a row with its kind to FEATURES (shared/types/features.ts). Store.propose then refuses the
+ * command below that feature level. Code that has a fallback, or wants to explain the refusal, calls `supports` first.
  */
 import { OpError } from "../../../shared/errors.js";
 import { FEATURES, type Feature, HOSTS_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
@@ -11,7 +11,7 @@ import type { MasterView } from "./state.js";
 
 type Levelled = Pick<MasterView, "featureLevel">;
 
-/** True if every master supports the feature. From then on masters without it cannot join. */
+/** True if the feature level allows the feature: every master supports it, and masters that do not cannot join. */
 export function supports(state: Levelled, feature: Feature): boolean {
   return state.featureLevel >= FEATURES[feature];
 }

@@ -19,7 +19,9 @@ export interface ReadonlyTable<K extends string | number, V> {
 
 const BUCKETS = 1024;
 
-/** FNV-1a for strings. It determines the iteration order, so it must never change. */
+/**
+ * Hashes a key to its bucket, with FNV-1a for strings. This determines the iteration order, so it must never change.
+ */
 function bucketOf(key: string | number): number {
   if (typeof key === "number") return key % BUCKETS;
   let hash = 0x811c9dc5;
@@ -39,7 +41,7 @@ export function compareInTable(a: string | number, b: string | number): number {
 class FrozenTable<K extends string | number, V> implements ReadonlyTable<K, V> {
   readonly size: number;
   readonly #buckets: readonly (Map<K, V> | undefined)[];
-  /** Cached entries of a small table, in which most buckets are empty. */
+  /** Caches the sorted entries of a small table, so that iterating does not have to scan its many empty buckets. */
   #few: readonly (readonly [K, V])[] | undefined;
 
   constructor(buckets: readonly (Map<K, V> | undefined)[], size: number) {

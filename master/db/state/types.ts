@@ -2,8 +2,8 @@
  * Records of shard 0: hosts, shards, operations, events, limits. They are immutable; a change replaces the record.
  * Volatile data, such as heartbeats, leaders and load, is in master/detect.
  *
- * `…AtMs` and `…UntilMs` are wall-clock times in milliseconds, set by the proposer for people to read. Only
- * `maintenanceUntilMs`, `holdUntilMs`, and the age of quarantines and finished moves affect decisions.
+ * Fields named `…AtMs` and `…UntilMs` are wall-clock times in milliseconds. The proposing master sets them, mostly for
+ * display. Only `maintenanceUntilMs`, `holdUntilMs`, and the age of quarantines and finished moves affect decisions.
  */
 import type { ReplicaSettings } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
@@ -23,7 +23,7 @@ export interface HostFacts {
 }
 
 export interface HostRecord extends HostFacts {
-  /** Earlier data sets of this host, newest last. If one of them reports, it is stale and refused. */
+  /** Earlier data sets of this host, newest last. A report from one of them is stale, and is refused. */
   readonly pastDataSets: readonly DataSetId[];
   /** End of the maintenance, during which the host's replicas are not replaced; 0 = not in maintenance. */
   readonly maintenanceUntilMs: number;
@@ -34,8 +34,8 @@ export interface HostRecord extends HostFacts {
   readonly drainingAtMs: number;
   readonly drainingFrom: number;
   /**
-   * Time at which an operator declared the host as lost in a large outage, or masters did after a long silence; 0 = not
-   * declared. Reset when the host reports again.
+   * The time at which the host was declared lost, by an operator during a large outage or by the masters after a long
+   * silence. 0 if it is not declared lost. It is reset when the host reports again.
    */
   readonly acknowledgedAtMs: number;
   /** The host is removed forever. Its id cannot be used again. */
@@ -51,7 +51,7 @@ export interface ShardSpec {
   readonly app: string;
   readonly voters: number;
   readonly nonVotings: number;
-  /** Number of members that vote but hold no data. Witnesses that were added manually count, but are never removed. */
+  /** The number of witnesses. Manually added witnesses count towards it, but the masters never remove them. */
   readonly witnesses: number;
   /** Placement rules as text, see master/plan/placement/placement-rules.ts. */
   readonly placement: readonly string[];
@@ -60,7 +60,7 @@ export interface ShardSpec {
   readonly region: string;
 }
 
-/** A replica on a host, with the data set on which it was or will be started. */
+/** The location of a replica: its host, and the data set on which it was or will be started. */
 export interface ReplicaPlace {
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;
@@ -78,19 +78,22 @@ export interface ShardFailure {
 
 export interface ShardRecord {
   readonly shardId: ShardId;
-  /** Another create request with this key returns this shard. Empty = none. */
+  /** The idempotency key of the create request: a request with the same key returns this shard. Empty = none. */
   readonly clientKey: string;
   readonly spec: ShardSpec;
-  /** Revision of shard 0 at the last change of `spec`. */
+  /** The value of `MasterView.revision` when `spec` last changed. */
   readonly specRevision: number;
-  /** The initial members. Committed before the first CREATE, and never changed. */
+  /** The initial members. They are committed before any host is asked to create the shard, and never change. */
   readonly bootstrap: readonly ReplicaPlace[];
   /**
    * The membership with the highest (lineage, config change index) that a leader reported; undefined until the first
    * report.
    */
   readonly confirmed: Membership | undefined;
-  /** The data set on which each managed replica was started. On another data set the replica has lost its data. */
+  /**
+   * The data set on which each replica was started, for the replicas that the masters have placed. If its host now has
+   * another data set, the replica has lost its data.
+   */
   readonly dataSets: ReadonlyMap<ReplicaId, DataSetId>;
   /** The shard is deleted, and all its replicas must be removed. */
   readonly tombstone: boolean;
@@ -99,7 +102,8 @@ export interface ShardRecord {
   readonly operationId: number;
   readonly createdAtMs: number;
   /**
-   * An operator holds the shard until this time, so that it is not changed; 0 = not held. Problems are still reported.
+   * The end of an operator's hold, during which the masters do not change the shard but still report its problems. 0 if
+   * the shard is not on hold.
    */
   readonly holdUntilMs: number;
   readonly holdReason: string;
@@ -108,14 +112,16 @@ export interface ShardRecord {
 /** Replicas whose state differs from the majority's. They stop serving requests and are replaced. */
 export interface Quarantine {
   readonly shardId: ShardId;
-  /** Empty: released. The record stays for a day, so that the shard is not quarantined again. */
+  /** Empty once the quarantine is released. The record stays for a day, to prevent another quarantine in that time. */
   readonly replicaIds: readonly ReplicaId[];
   /** Log index at which the states were compared. */
   readonly index: Index;
   readonly atMs: number;
 }
 
-/** Pauses all changes by the masters, except restarting replicas in place. */
+/**
+ * Whether the scheduler is paused. While it is, the masters only restart replicas in place, and change nothing else.
+ */
 export interface Scheduler {
   readonly paused: boolean;
   readonly reason: string;
@@ -124,10 +130,16 @@ export interface Scheduler {
 }
 
 /**
- * create: start the initial members. makeUp: add a voter. replace: add a voter, then remove one. addNonVoting,
- * addWitness: add such a member. remove: remove a member. move: like replace, but for a healthy member, to improve
- * placement or balance. promote: make a non-voting member a voter. recover: continue with one survivor after a loss of
- * quorum, on an operator's command. split: give the shard's objects to two new shards (splits.ts).
+ * The kinds of operations:
+ * - create: start the initial members.
+ * - makeUp: add a missing voter.
+ * - replace: add a voter, then remove an existing voter.
+ * - addNonVoting, addWitness: add a member with that role.
+ * - remove: remove a member.
+ * - move: like replace, but for a healthy member, to improve placement or balance.
+ * - promote: make a non-voting member a voter.
+ * - recover: continue with one survivor after a loss of quorum, at an operator's request.
+ * - split: give the shard's objects to two new shards (splits.ts).
  */
 export type OperationKind =
   | "create"
@@ -202,7 +214,7 @@ export interface EventRecord {
   readonly text: string;
 }
 
-/** Limits of concurrent work. */
+/** Limits on concurrent repairs, and on concurrent requests from the masters to hosts. */
 export interface MasterLimits {
   /** Open repair operations in the deployment. */
   readonly repairsMax: number;
@@ -221,5 +233,5 @@ export const DEFAULT_LIMITS: MasterLimits = {
   requestsPerHostMax: 256,
 };
 
-/** The part of a spec that a new shard gets from the masters, unless its creator gives it. */
+/** The fields of a spec for which the masters supply defaults when the creator of a shard omits them. */
 export type ShardDefaults = Pick<ShardSpec, "voters" | "nonVotings" | "witnesses" | "placement">;
