@@ -1,6 +1,7 @@
 /**
- * Reads from the event log which hosts have been announced as silent, and have not returned since. A master knows only
- * the silence that it has observed itself, which starts again after its own restart and after each loss of NATS.
+ * Finds the hosts that the event log has announced as silent, and that have not returned since. The event log is needed
+ * because a master's own measurement of a silence starts again whenever the master restarts or loses its connection to
+ * NATS.
  */
 import type { HostId } from "../../shared/types/ids.js";
 import type { EventRecord } from "../db/index.js";
@@ -13,7 +14,7 @@ export interface AnnouncedSilence {
   readonly sinceMs: number;
 }
 
-/** The kind of the event that says that a host has entered the state. */
+/** Returns the kind of the event that is logged when a host enters this state, for example `host.down`. */
 export function eventKindOf(state: HostState): string {
   return `host.${state.toLowerCase()}`;
 }
@@ -26,7 +27,8 @@ export function announcedSilences(events: readonly EventRecord[]): ReadonlyMap<H
   const silences = new Map<HostId, AnnouncedSilence>();
   for (const { kind, subject: hostId, atMs } of events) {
     const state = STATE_BY_KIND.get(kind);
-    // Masters before 0.9 record `host.unknown` and `host.disconnected` again while a host stays dead.
+    // Masters before 0.9 log `host.unknown` and `host.disconnected` again while a host stays dead, so neither event
+    // starts a new silence.
     if (state === undefined || state === "Unknown") continue;
     const known = silences.get(hostId);
     if (state !== "Disconnected" && state !== "Down") silences.delete(hostId);

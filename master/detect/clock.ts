@@ -1,7 +1,8 @@
 /**
- * The effective clock. It is monotonic, and advances only while this process can receive reports: the bus is connected,
- * probes return, and the event loop is not stalled. The age of a host's last report is measured on this clock, so time
- * in which no report could arrive never counts against a host.
+ * The effective clock is a monotonic clock that advances only while this process can receive reports: NATS (the "bus")
+ * is connected, the probe messages that the master sends to itself come back, and the event loop is not stalled. The
+ * age of a host's last report is measured on this clock, so time in which no report could arrive never counts against a
+ * host.
  *
  * `gaps` counts the interruptions. An age that spans an interruption is not reliable.
  */
@@ -35,7 +36,7 @@ export class EffectiveClock {
     const passedMs = Math.max(0, nowMs - this.#lastMs);
     this.#lastMs = Math.max(this.#lastMs, nowMs);
     if (passedMs > this.#loopLagMs) {
-      // No call for longer than the allowed lag: the process was stalled and could not hear anything.
+      // `advance` was not called for longer than the allowed lag, so the process was stalled and received no reports.
       this.#excludeMs = 0;
       this.#gaps += 1;
       return passedMs;
@@ -46,13 +47,13 @@ export class EffectiveClock {
     return 0;
   }
 
-  /** Excludes a stall that was measured elsewhere from the time up to now. */
+  /** Subtracts a stall that the caller has measured from the time that the next `advance` adds. */
   exclude(gapMs: number): void {
     this.#excludeMs += Math.max(0, gapMs);
     if (gapMs > this.#loopLagMs) this.#gaps += 1;
   }
 
-  /** Must be called after `advance`. Stopping the clock counts as an interruption. */
+  /** Starts or stops the clock. Call `advance` first. Stopping the clock counts as an interruption. */
   setRunning(running: boolean): void {
     if (this.#running && !running) this.#gaps += 1;
     this.#running = running;

@@ -1,6 +1,7 @@
 /**
- * The reports that are current. The report store keeps the last report of every host, however old it is. Code that
- * needs the current state reads it through this class, so that one rule decides which reports count.
+ * Gives access to the host reports that are still current. The report store keeps the last report of every host,
+ * however old it is. Code that needs the current state reads it through this class, so that a single rule decides which
+ * reports count.
  */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";
@@ -36,7 +37,9 @@ export class CurrentReports {
     return this.#observed.reports.replicasOf(shardId).filter(({ hostId }) => this.has(hostId));
   }
 
-  /** The replica that says that it leads, at whatever membership. */
+  /**
+   * Returns the replica that claims to lead the shard in a current report, whether or not its membership is confirmed.
+   */
   leaderOf(shardId: ShardId): LeaderClaim | undefined {
     return this.#observed.reports.leaderOf(shardId, this.has);
   }

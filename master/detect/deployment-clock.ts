@@ -2,13 +2,14 @@
  * The time on which all hosts agree: the median of their machines' clocks (shared/clock-votes.ts). A host or master
  * with a wrong clock does not matter, as long as most machines have a correct one.
  *
- * Invariant: the time starts at, and jumps forward to, only a value that most machines have reached. Machines with
- * members of shards count even while they are silent. So after a power cut, the clock of the first machine to start is
- * never trusted on its own, however long the others take.
+ * Invariant: the time starts at, and jumps forward to, only a value that the clocks of most machines have reached.
+ * Machines with members of shards count towards the total even while they are silent. So after a power cut, the clock
+ * of the first machine to start is never trusted on its own, however long the other machines take.
  *
  * A faulty time server makes all clocks jump together. Following a forward jump cannot be undone, because the time of a
- * shard never goes back. So after a large jump (a "step") the time continues on the monotonic clock, and follows the
- * jump only if it lasts. A new leading master continues from the time that the hosts got from the previous one.
+ * shard never goes back. So after a large jump (a "step"), the time keeps advancing with the monotonic clock, and
+ * follows the jump only if the jump persists. A new leading master continues from the time that the hosts received from
+ * the previous leader.
  */
 import { type ClockRange, countVotes } from "../../shared/clock-votes.js";
 import { machineOf, type Placed } from "../../shared/input/host-port.js";
@@ -18,32 +19,39 @@ import type { HostId, TimeMs } from "../../shared/types/ids.js";
 const MEDIAN_EVERY_MS = 1_000;
 const FORGET_MS = 60_000;
 /**
- * `time` returns 0 until this many hosts have reported their clocks, or `WAIT_MAX_MS` after the first report: a new
- * deployment does not know its machines yet. With fewer machines than this, one that joins may outvote the others.
+ * `time` returns 0 until this many hosts have reported their clocks, or until `WAIT_MAX_MS` after the first report,
+ * because a new deployment does not know its machines yet. While the time is based on fewer machines than this, a
+ * machine that joins may outvote the others and change the time immediately.
  */
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
-/** Smaller steps are followed immediately. Delayed reports look like such steps, and call ids allow for them. */
+/**
+ * Clock jumps up to this size are followed immediately. A delayed report looks like such a jump, and the ids of calls
+ * tolerate it.
+ */
 const STEP_MS = 10_000;
-/** A larger step is followed when it has lasted this long. */
+/** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
 export const STEP_WAIT_MS = 300_000;
 
 /** The times in a host's report, in milliseconds since 1970. 0 or absent if the host does not report them. */
 export interface ReportedClock extends Placed {
-  /** The clock of its machine. */
+  /** The wall clock of the host's machine. */
   readonly clockMs?: number | undefined;
-  /** The time that it has from the masters. */
+  /** The deployment's time, as the host has received it from the masters. */
   readonly timeMs?: number | undefined;
 }
 
-/** The outcome of a large step: it is held back, it was followed, or the clocks have returned. */
+/**
+ * An event about a large clock jump: the deployment's time ignores the jump for now ("held"), has followed it
+ * ("followed"), or the clocks have jumped back ("returned").
+ */
 export interface ClockStep {
   readonly kind: "held" | "followed" | "returned";
   /** Positive if the clocks went forward. */
   readonly stepMs: number;
 }
 
-/** Each offset is a wall-clock time minus the monotonic time of this master. */
+/** The clocks that one host has reported. Each offset is a wall-clock time minus the monotonic time of this master. */
 interface Clock {
   readonly machine: string;
   readonly machineOffsetMs: number;
@@ -59,7 +67,7 @@ export interface DeploymentClockOptions {
   /** The hosts that have members of shards, and were not removed. */
   readonly members?: () => readonly Member[];
   readonly onStep?: (step: ClockStep) => void;
-  /** There is only one host, so no other clock is worth waiting for. */
+  /** True if the deployment has only one host, so that there are no other clocks to wait for. */
   readonly isAlone?: boolean | undefined;
 }
 
@@ -81,7 +89,7 @@ export class DeploymentClock {
     this.#waitMaxMs = isAlone ? 0 : WAIT_MAX_MS;
   }
 
-  /** The step that is held back; 0 if there is none. */
+  /** The size of the clock jump that the deployment's time has not followed yet; 0 if there is none. */
   get heldMs(): number {
     return this.#held?.stepMs ?? 0;
   }
@@ -97,7 +105,10 @@ export class DeploymentClock {
     this.#clocks.set(hostId, { machine, machineOffsetMs: clockMs - nowMs, agreedOffsetMs, heardMs: nowMs });
   }
 
-  /** Milliseconds since 1970; 0 while too few machines have reported their clocks. Only the leader calls it. */
+  /**
+   * Returns the deployment's time in milliseconds since 1970, or 0 while too few machines have reported their clocks.
+   * Only the leading master calls it.
+   */
   time(nowMs: TimeMs): number {
     if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + this.#waitMaxMs) return 0;
     if (nowMs >= this.#dueMs) {
@@ -107,7 +118,7 @@ export class DeploymentClock {
     return this.#offsetMs === undefined ? 0 : Math.floor(this.#offsetMs + nowMs);
   }
 
-  /** The wall clock of this master, or the time of the deployment if that shows the wall clock to be wrong. */
+  /** Returns this master's wall-clock time, or the deployment's time if the two differ by more than `STEP_MS`. */
   checked(wallClockMs: number, nowMs: TimeMs): number {
     const timeMs = this.time(nowMs);
     return timeMs === 0 || isSmall(timeMs - wallClockMs) ? wallClockMs : timeMs;
@@ -124,9 +135,10 @@ export class DeploymentClock {
       countVotes([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
     const range = count(({ machineOffsetMs }) => machineOffsetMs);
     const agreedMs = agreedOf(clocks);
-    // After a long pause another master may have led meanwhile.
+    // Adopt the time that the hosts already use, at the start and after a long pause in which another master may have
+    // led.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      // Machines that never reported to the previous leader may outvote its time.
+      // Machines that never reported to the previous leader may outvote the time that it distributed.
       this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
       this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;
@@ -135,7 +147,8 @@ export class DeploymentClock {
     if (!Number.isFinite(offsetMs)) return;
     const isOutvoted = this.#machines < CLOCKS_MIN && range.machines > this.#machines;
     this.#machines = Math.max(this.#machines, range.machines);
-    // If the hosts see no step, then this master's monotonic clock has stopped for a while, as on a suspended machine.
+    // If the hosts' clocks still agree with the time that they received, the clocks have not jumped. Instead this
+    // master's monotonic clock has stopped for a while, as on a suspended machine.
     const isOwnStep =
       agreedMs !== undefined && !isSmall(agreedMs - offsetMs) && isSmall(within(range, agreedMs) - agreedMs);
     const machinesMs = within(range, isOwnStep ? agreedMs : offsetMs);
@@ -161,8 +174,8 @@ function isSmall(stepMs: number): boolean {
 }
 
 /**
- * While machines are silent, the median is only known to lie in a range. The time moves no further than into that
- * range.
+ * Clamps the offset to the range. While some machines are silent, the median is only known to lie in that range, so the
+ * time is corrected no further than needed to reach it.
  */
 function within({ fromMs, toMs }: ClockRange, offsetMs: number): number {
   return Math.min(Math.max(offsetMs, fromMs), toMs);

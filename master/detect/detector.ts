@@ -2,14 +2,15 @@
  * FailureDetector decides which hosts are alive, and whether this master may act. It is pure: it gets events and ticks,
  * and returns a view.
  *
- * Every master runs one, because all of them receive the reports. So a new leader knows the age of each host's last
- * report. Only hosts whose reports it may have missed get a new timeout. Restarting all timeouts would let every change
- * of leader delay a repair.
+ * Every master runs a detector, because all masters receive the reports. So a new leader knows the age of each host's
+ * last report, and restarts the timeout only for hosts whose reports it may have missed. Restarting all timeouts would
+ * let every change of leader delay a repair.
  *
- * Invariants: time in which this master cannot receive reports (bus down, probe lost, event loop stalled) never counts
- * as silence of a host. A host is Down only with evidence from a second source. Nothing is planned during the warm-up,
- * when missing reports would look like failures, or in a large outage, when this master is probably the one that is cut
- * off. `tick` must be called at least twice per `loopLagMs`.
+ * Invariants: time in which this master cannot receive reports never counts as silence of a host. That covers a lost
+ * connection to NATS (the "bus"), a lost probe message to itself, and a stalled event loop. A host is Down only if its
+ * peers cannot reach it either. Nothing is planned during a new leader's warm-up, when missing reports would look like
+ * failures. Nor is anything planned in a large outage, when so many hosts are silent that this master is probably the
+ * one that is cut off. `tick` must be called at least twice per `loopLagMs`.
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
@@ -61,11 +62,11 @@ export class FailureDetector {
   #linkLostMs: number | undefined;
   #probeMs: number;
   /**
-   * Effective time at which the last probe returned. Since then, this master may have been cut off without knowing it
-   * yet.
+   * The effective time (clock.ts) at which this master's last probe message to itself came back. Since then, the master
+   * may have been cut off from NATS without knowing it yet.
    */
   #hearingMs = 0;
-  /** Effective time until which this master only observes after a reconnect. */
+  /** After a reconnect to NATS, this master only observes and makes no changes until this effective time. */
   #quietUntilMs = -1;
   #leading = false;
   #leadSinceMs = 0;
@@ -74,13 +75,13 @@ export class FailureDetector {
   /** Hosts that have reported during the warm-up of this leadership. */
   readonly #reported = new Set<HostId>();
   #outageLevel: "none" | "brake" | "observe" = "none";
-  /** The silent hosts that count in an outage. */
+  /** The silent hosts that count towards a large outage, because they are still expected to report. */
   #awaited: readonly HostId[] = [];
   #failingAlike: readonly HostId[] = [];
   #downs = 0;
-  /** What a silent host's `apiProbe` shows until its probe has a result. */
+  /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
   #unasked: ApiProbe | undefined;
-  /** See Contacts. Updated at each tick. */
+  /** The value of `Contacts.unreached` (isolation.ts). It is updated at each tick. */
   #unreached: Contacts["unreached"] = new Set();
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
   #missed: ReadonlySet<Target> | undefined;
@@ -106,7 +107,8 @@ export class FailureDetector {
       tracked.setMaintenance(host.maintenance, this.#clock.nowMs);
       tracked.registered = host;
     }
-    // An operator declared these hosts as lost. Only the other silent hosts decide whether the outage continues.
+    // An operator has given up on some silent hosts. End the outage, so that the next tick decides again from the
+    // remaining silent hosts.
     if (newlyLost) this.#outage.end();
     for (const tracked of this.#hosts.values()) {
       if (!seen.has(tracked.hostId)) tracked.registered = undefined;
@@ -114,8 +116,8 @@ export class FailureDetector {
   }
 
   /**
-   * Replaces `setHosts` on a master that does not lead. Otherwise, once it leads, it would count restarts during a
-   * maintenance as failures.
+   * Tells the detector which hosts are in maintenance. A master that does not lead calls this instead of `setHosts`.
+   * Otherwise, once it leads, it would count the restarts during a maintenance as failures.
    */
   setMaintenances(hosts: Iterable<RegisteredHost>): void {
     for (const { hostId, maintenance } of hosts)
@@ -123,17 +125,19 @@ export class FailureDetector {
   }
 
   /**
-   * Fraction of the shards whose leader is known from current reports: the second condition for the end of the warm-up.
-   * `knowsHosts`: the registry has every host that may hold a replica, so the warm-up may end before
-   * `warmUpMs` has passed. That does not hold for masters that were restored from a backup.
+   * Records how many shards have a known leader in current reports. A new leading master ends its warm-up only when
+   * most shards have one, in addition to most hosts having reported.
+   *
+   * `knowsHosts` is true if the registry contains every host that may have a replica, so that the warm-up may end
+   * before `warmUpMs` has passed. It is false for masters that were restored from a backup.
    */
   onCoverage(shardsLed: number, shards: number, knowsHosts = false): void {
     this.#coverage = { led: shardsLed, shards, knowsHosts };
   }
 
   /**
-   * `nowMs` is the time at which the report reached this process, because the host's own clock may be wrong. Only
-   * accepted reports may enter the report store.
+   * Checks a host's report, and records it if it is accepted. Only accepted reports may enter the report store. `nowMs`
+   * is the time at which the report reached this process, because the host's own clock may be wrong.
    */
   onReport(info: NodeHostInfo, nowMs: number): ReportVerdict {
     this.#advance(nowMs);
@@ -153,7 +157,7 @@ export class FailureDetector {
     return verdict;
   }
 
-  /** The refusal for a host whose report was stale or cloned. Must be called directly after `onReport`. */
+  /** Returns the error to send to a host whose report was stale or cloned. Call it directly after `onReport`. */
   refusalOf(hostId: HostId, verdict: ReportVerdict): { readonly code: ErrorCode; readonly detail: string } | undefined {
     if (verdict !== "stale" && verdict !== "cloned") return undefined;
     const code = verdict === "stale" ? "DL_ERR_DATA_STALE" : "DL_ERR_HOST_CLONED";
@@ -163,12 +167,15 @@ export class FailureDetector {
     };
   }
 
-  /** From now on, a silent host counts as being probed until `onApiProbe` gives the result. */
+  /**
+   * Announces that the API ports of silent hosts will be probed. From now on, a silent host's probe counts as pending
+   * until `onApiProbe` delivers the result.
+   */
   expectApiProbes(): void {
     this.#unasked = PENDING;
   }
 
-  /** Returns false if the result is outdated, because the host has reported meanwhile. */
+  /** Records the result of probing a silent host's API port. Returns false if the host has reported meanwhile. */
   onApiProbe(hostId: HostId, apiProbe: ApiProbe): boolean {
     const host = this.#hosts.get(hostId);
     if (host === undefined || this.#fresh(host)) return false;
@@ -181,8 +188,8 @@ export class FailureDetector {
   }
 
   /**
-   * The time for which this master has received reports from at most one machine, or from none if the deployment has
-   * only one. Hosts that nobody expects to report do not count.
+   * Returns for how long this master has received reports from at most one machine. If the deployment has only one
+   * machine, it returns for how long no report has arrived. Hosts that are not expected to report do not count.
    */
   aloneMs(): number {
     let [latest, second] = [NO_MACHINE, NO_MACHINE];
@@ -212,7 +219,7 @@ export class FailureDetector {
     this.#listen(nowMs);
   }
 
-  /** A probe that this master sent to itself has returned. */
+  /** Must be called when a probe message that this master sent to itself over the bus has come back. */
   onProbe(nowMs: number): void {
     this.#advance(nowMs);
     this.#probeMs = nowMs;
@@ -220,19 +227,19 @@ export class FailureDetector {
     this.#hearingMs = this.#clock.nowMs;
   }
 
-  /** The event loop was blocked for `gapMs` until `nowMs`. */
+  /** Records that the event loop was blocked for `gapMs`, up to `nowMs`. */
   onStall(gapMs: number, nowMs: number): void {
     this.#clock.exclude(gapMs);
     this.#advance(nowMs);
   }
 
-  /** Number of interruptions up to now in which this master could not hear. */
+  /** Returns the number of interruptions so far in which this master could not receive reports. */
   gapsUntil(nowMs: number): number {
     this.#advance(nowMs);
     return this.#clock.gaps;
   }
 
-  /** True while this master is connected to the bus, and its probes return. */
+  /** True while this master can receive reports: it is connected to the bus, and its probe messages come back. */
   get hears(): boolean {
     return this.#clock.running;
   }
@@ -252,7 +259,8 @@ export class FailureDetector {
       this.#outage.end();
       this.#zones.reset();
       for (const host of this.#hosts.values()) host.apiProbe = undefined;
-      // A report may have been missed during an interruption, so an age that includes one is not reliable.
+      // A report may have been missed while the effective clock was interrupted. So restart the timeout of each host
+      // that has not reported since the last interruption.
       for (const host of this.#hosts.values()) {
         if (!host.heard || host.gaps !== this.#clock.gaps) this.#restartTtl(host);
       }
@@ -260,7 +268,10 @@ export class FailureDetector {
     this.#leading = isLeader;
   }
 
-  /** Ends the warm-up of this leadership, for a caller who knows that every host that can report has done so. */
+  /**
+   * Ends this leader's wait for reports (the warm-up) early. The caller must know that every host that can report has
+   * done so.
+   */
   endWarmUp(): void {
     if (!this.#leading) return;
     this.#warm = true;
@@ -281,7 +292,7 @@ export class FailureDetector {
     const { mode, reasons } = this.#mode();
     const connected = this.#leading && this.#clock.running;
     const mayPlan = mode === "normal" || mode === "braked";
-    // A restart in place is always safe, so a large outage does not stop it.
+    // Restarting a replica on its own host is always safe, so a large outage does not prevent it.
     const isNew = nowMs - this.#leadSinceMs < this.#timing.warmUpMs;
     const mayRestart = connected && (this.#warm || !isNew) && nowMs >= this.#quietUntilMs;
     const repairFraction = mode === "normal" ? 1 : mode === "braked" ? BRAKE_FRACTION : 0;
@@ -300,11 +311,11 @@ export class FailureDetector {
 
   #advance(nowMs: number): void {
     const stalledMs = this.#clock.advance(nowMs);
-    // Probes could not be processed during the stall.
+    // Probe messages could not be processed during the stall, so restart their timeout.
     if (stalledMs > 0) this.#probeMs = nowMs;
   }
 
-  /** Runs the clock only while this master can hear. */
+  /** Starts or stops the effective clock, which runs only while this master can receive reports. */
   #listen(nowMs: number): void {
     const listening = this.#linked && nowMs - this.#probeMs <= this.#timing.probeTimeoutMs;
     if (listening === this.#clock.running) return;
@@ -316,7 +327,7 @@ export class FailureDetector {
     const gapMs = nowMs - (this.#linkLostMs ?? nowMs);
     this.#linkLostMs = undefined;
     if (gapMs > this.#timing.linkGapMs) this.#quietUntilMs = this.#clock.nowMs + this.#timing.reconnectQuietMs;
-    // Reports were lost while this master could not hear, so every host gets a full timeout.
+    // Reports were lost while this master could not receive them, so every host gets a full timeout again.
     for (const host of this.#hosts.values()) this.#restartTtl(host);
   }
 
@@ -362,7 +373,8 @@ export class FailureDetector {
     const zones = new Map<string, MachineTally>();
     for (const { host, registered, isSilent } of active) {
       if (registered.zone === "" || registered.acknowledged) continue;
-      // Otherwise a host that was replaced long ago would make the next failure in its zone look like a zone outage.
+      // Skip silent hosts without replicas. Otherwise a host that was replaced long ago would make the next failure in
+      // its zone look like a zone outage.
       if (registered.empty === true && (isSilent || !host.heard)) continue;
       const tally = zones.get(registered.zone) ?? new MachineTally();
       tally.add(registered.machine, isSilent);
@@ -392,7 +404,8 @@ export class FailureDetector {
     const level = this.#outage.update(tally, this.#clock.nowMs, areReplaced);
     this.#outageLevel = level === "ended" ? "none" : level;
     if (level !== "ended") return;
-    // The last hosts may be just about to return. Without a new timeout, their replicas would be replaced immediately.
+    // The outage is over, but the last silent hosts may be just about to return. Restart their timeouts, or their
+    // replicas would be replaced immediately.
     for (const host of this.#hosts.values()) if (!this.#fresh(host)) this.#restartTtl(host);
   }
 
@@ -410,16 +423,17 @@ export class FailureDetector {
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
     // The previous leader's machine is often the one that has failed, and its report would never come. So the warm-up
-    // does not wait for one missing machine, which still gets a full timeout before its replicas are replaced. One of
-    // only two machines is a large outage, so the warm-up does wait for that.
+    // does not wait for a single missing machine, which still gets a full timeout before its replicas are replaced. The
+    // exception is a deployment with only two machines, where losing one machine is a large outage.
     const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
     if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
     return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
   }
 
   /**
-   * True if no report is left to wait for. Any silent host makes this false, even if its silence is expected, unless it
-   * has no members and either has long been silent or was replaced at its address.
+   * True if the warm-up has no report left to wait for. A silent host makes this false even if its silence is expected,
+   * as in a maintenance. The exception is a host without members that has been silent for a long time, or from whose
+   * address another host now reports.
    */
   #haveAllReported(taken: ReadonlySet<string>): boolean {
     for (const host of this.#hosts.values()) {
@@ -441,8 +455,9 @@ export class FailureDetector {
 
   #liveness(host: TrackedHost): Liveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
-    // While its zone is held, a host does not count as down. There is no such exception for hosts that fail alike: they
-    // keep coming back, so one that stays silent for `downMs` is dead.
+    // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down. There is no such
+    // exception when many hosts keep crashing for a common cause (failing.ts): those hosts keep coming back, so a host
+    // that stays silent for `downMs` is dead.
     return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
   }
 
@@ -450,12 +465,14 @@ export class FailureDetector {
     return this.#zones.holds(registered?.zone ?? "", this.#clock.nowMs);
   }
 
-  /** True if the host fails together with its zone or with many others, so that its replicas stay. */
+  /**
+   * True if the host's replicas are not replaced for now, because its whole zone or many other hosts are failing too.
+   */
   #isHeld(host: TrackedHost): boolean {
     return this.#isZoneHeld(host) || this.#failingAlike.includes(host.hostId);
   }
 
-  /** True if a leader on a live host does not hear from this one. */
+  /** True if other hosts that are reporting cannot reach this host (see `#missedTargets`). */
   #unreachableForPeers(host: TrackedHost): boolean {
     this.#missed ??= this.#missedTargets();
     const address = host.registered?.raftAddress;
@@ -463,8 +480,8 @@ export class FailureDetector {
   }
 
   /**
-   * Hosts that leaders do not hear from, and hosts to which peers try to connect while none succeeds. The latter covers
-   * hosts without members, as no leader expects messages from them.
+   * Returns the hosts that shard leaders do not hear from, and the hosts to which every peer's connection attempts
+   * fail. The second rule covers hosts without members, from which no leader expects messages.
    */
   #missedTargets(): ReadonlySet<Target> {
     const reporters = [...this.#hosts.values()].filter((host) => this.#fresh(host));
@@ -481,7 +498,7 @@ export class FailureDetector {
     return missed;
   }
 
-  /** Uses evidence from peers to find hosts that masters hear, but peers cannot reach. */
+  /** Finds the isolated hosts, which report to the masters although their peers cannot reach them. */
   #updateIsolation(): void {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
@@ -494,7 +511,7 @@ export class FailureDetector {
     }
     const { isolated, reached, unreached } = judgeContacts(this.#connectionAttempts(hosts));
     this.#unreached = unreached;
-    // The absence of peers proves nothing: an isolated host stays isolated until a peer reaches it.
+    // An isolated host stays isolated until a peer reaches it. That no peer is trying to connect proves nothing.
     for (const host of hosts.values()) {
       const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
       host.setIsolation(why, this.#clock.nowMs);
@@ -583,7 +600,7 @@ export class FailureDetector {
       crashedMs: Number.isFinite(host.failureHistory.lastCrashMs) ? host.failureHistory.lastCrashMs : undefined,
       returnedMs: host.returnedMs,
     };
-    // While its zone is held, the host is still expected back.
+    // While the masters wait for the host's failed zone to return, the host is still expected back.
     const longSilent = host.longSilent && !this.#isZoneHeld(host);
     const unheard = !fresh && this.#isReporting(host);
     return { hostId, state, liveness, fresh, unheard, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
@@ -648,8 +665,8 @@ export class FailureDetector {
 }
 
 /**
- * False for a silent host that nobody waits for. Otherwise hosts that died one by one over months would add up to a large
- * outage, and stop all repairs.
+ * True if the host counts in the warm-up and outage rules. It is false for a silent host that is not expected back.
+ * Otherwise hosts that died one by one over months would add up to a large outage, and stop all repairs.
  */
 function isExpected({ host, registered, isSilent }: ActiveHost): boolean {
   const isReporting = host.heard && !isSilent;

@@ -1,21 +1,22 @@
 /**
- * The recent failures of one host: its crashes, and its outages, in which its peers could not reach it. They show how
- * reliable the host has been recently, which its last report does not. All times are on the effective clock.
+ * The recent failures of one host: its crashes, and the outages in which its peers could not reach it. They show how
+ * reliable the host has been recently, which its last report cannot show. All times are on the effective clock
+ * (clock.ts).
  */
 import type { DetectTiming } from "./timing.js";
 
-/** Number of crashes within the window that make a crash loop. */
+/** This many crashes within `failureWindowMs` count as a crash loop. */
 const CRASHES_MIN = 3;
 /**
- * Apart from its longest outage, a host must have been unreachable for this fraction of `downMs`. A single outage must
- * not mark a host as failing.
+ * To count as failing because of repeated outages, a host must have been unreachable for this fraction of `downMs` in
+ * addition to its longest outage. A single outage must not mark a host as failing.
  */
 const REPEATED_PART = 1 / 4;
-/** Older failures are dropped beyond this number. This many are enough to mark a host as failing. */
+/** The maximum number of crashes, and of outages, that are kept. This many are enough to mark a host as failing. */
 const KEPT_MAX = 1_024;
 
 interface Crash {
-  /** The last report before the crash, and the first one after it. */
+  /** The times of the host's last report before the crash, and of its first report after the crash. */
   readonly fromMs: number;
   readonly toMs: number;
 }
@@ -23,7 +24,7 @@ interface Crash {
 interface Absence {
   readonly fromMs: number;
   toMs: number;
-  /** The part in which the host kept reporting: it ran, but was cut off from its peers. */
+  /** How much of the outage the host kept reporting for, which means that it ran but was cut off from its peers. */
   reportingMs: number;
 }
 
@@ -40,7 +41,7 @@ export class FailureHistory {
   #absences: Absence[] = [];
   /** Failures before this time do not count against this host. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
-  /** Beginning of the first crash after a time without any. */
+  /** The start of the current series of crashes, which is the first crash after a window without crashes. */
   #crashingSinceMs = 0;
 
   constructor(timing: DetectTiming) {
@@ -60,7 +61,10 @@ export class FailureHistory {
     return this.#absences.at(-1)?.toMs ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** Beginning of its last series of crashes; undefined if that had only one, or ended more than `failCoolMaxMs` ago. */
+  /**
+   * Returns when the host's last series of crashes began. Undefined if the series had only one crash, or ended more
+   * than `failCoolMaxMs` ago.
+   */
   crashingSinceMs(nowMs: number): number | undefined {
     const last = this.#crashes.at(-1);
     if (last === undefined || nowMs - last.toMs > this.#timing.failCoolMaxMs) return undefined;
@@ -75,8 +79,8 @@ export class FailureHistory {
 
   /**
    * Records that a peer has heard nothing from the host in this period. `reportedMs` is the time of the host's last
-   * report. Different peers report one outage at different times, so a gap between their reports belongs to the outage
-   * unless the host has reported in it.
+   * report to the masters. Different peers report the same outage at different times, so two periods are merged into
+   * one outage unless the host has reported in the gap between them.
    */
   recordUnreachable(fromMs: number, toMs: number, reportedMs: number): void {
     const last = this.#absences.at(-1);
@@ -88,7 +92,10 @@ export class FailureHistory {
     this.#absences.push({ fromMs, toMs, reportingMs: 0 });
   }
 
-  /** The host reports, `sinceMs` after its previous report. */
+  /**
+   * Records a report that arrives `sinceMs` after the previous one. If the host is unreachable for its peers at this
+   * time, the interval is added to the outage's `reportingMs`.
+   */
   noteReport(sinceMs: number, nowMs: number): void {
     const { suspectMs } = this.#timing;
     const last = this.#absences.at(-1);
@@ -96,8 +103,8 @@ export class FailureHistory {
   }
 
   /**
-   * Records that the failures so far had a cause outside this host. They are kept, because they show how widespread
-   * that cause is.
+   * Records that the failures so far were not this host's fault, so that they cannot mark it as failing. The failures
+   * are still kept, because they show how many hosts their common cause affects.
    */
   excuse(nowMs: number): void {
     this.#excusedUntilMs = nowMs;
@@ -116,8 +123,8 @@ export class FailureHistory {
   }
 
   /**
-   * True if the host has had more than one failure, or a long outage while it was running, and the last failure is
-   * recent.
+   * True if the host has recently been unreliable: it has had more than one failure, or a long outage while it was
+   * running. This is a lower threshold than `isFailing`.
    */
   isUnsteady(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;

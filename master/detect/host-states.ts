@@ -1,11 +1,14 @@
 /**
- * What each state of a host means for the rules that treat several states alike. A new state does not compile until
- * every column is decided. Which states may lead is part of master/plan/eligibility.ts.
+ * A table of the properties of each host state, for the rules that treat several states alike. A new state does not
+ * compile until every column has a value. master/plan/eligibility.ts decides in which states a host may lead shards.
  */
 import type { HostState } from "./types.js";
 
 export interface HostStateTraits {
-  /** The host runs its replicas as usual. These states differ only in whether it may get new replicas and leaders. */
+  /**
+   * The host runs its replicas as usual. Serving states differ only in whether the host may get new replicas and
+   * leaders.
+   */
   readonly isServing: boolean;
   /**
    * A host with members in this state does not delay balancing or automatic splits: its replicas take part in their
@@ -14,7 +17,7 @@ export interface HostStateTraits {
   readonly allowsBalancing: boolean;
   /** The state normally ends within seconds, so a placement waits for the host instead of giving up. */
   readonly isTransient: boolean;
-  /** The host cannot take a replica now, but may come back with its data. A new shard may reserve a voter on it. */
+  /** The host cannot take a replica now, but may come back with its data. A new shard may assign a voter to it. */
   readonly mayReturn: boolean;
   /** The metric `hosts_away` counts the host. */
   readonly countsAsAway: boolean;

@@ -1,6 +1,6 @@
 /**
- * Detection state of one host: the identity in its last report, the time of that report on the effective clock, and
- * repeated failures.
+ * The failure detector's state for one host: the identity in the host's last report, the time of that report on the
+ * effective clock (clock.ts), and the host's repeated failures.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -13,8 +13,9 @@ import type { DetectTiming } from "./timing.js";
 import type { ApiProbe, HostState, Liveness, RegisteredHost } from "./types.js";
 
 /**
- * stale: the report is from an older start, an older copy of the directory, or a replaced data set. cloned: it is from
- * a second process with the same identity. Neither is used.
+ * The result of checking a report. A "stale" report comes from an earlier start of the host, an older copy of its data
+ * directory, or a replaced data set. A "cloned" report comes from a second process with the same identity. Only
+ * "accepted" reports are used.
  */
 export type ReportVerdict = "accepted" | "duplicate" | "stale" | "cloned";
 
@@ -31,15 +32,15 @@ export class TrackedHost {
   registered: RegisteredHost | undefined;
   incarnation: Incarnation | undefined;
   dataSetId: DataSetId | undefined;
-  /** Effective time of the last report, or at which the timeout was last restarted. */
+  /** The effective time from which the host's silence is measured: its last report, or the last timeout restart. */
   baseMs: number;
   /** True if a report arrived since `baseMs` was set. A restarted timeout alone is not a sign of life. */
   heard = false;
-  /** Number of interruptions of the clock at `baseMs`. */
+  /** The value of `EffectiveClock.gaps` at `baseMs`. If it has changed since, a report may have been missed. */
   gaps: number;
   /**
-   * A host that is Down stays Down until it reports, because leaders stop reporting it as unreachable once its replicas
-   * are replaced.
+   * Keeps a host Down until it reports again. This is needed because leaders stop reporting the host as unreachable
+   * once its replicas have been replaced.
    */
   downLatched = false;
   stopping = false;
@@ -53,11 +54,13 @@ export class TrackedHost {
   steadySinceMs: number;
   state: HostState = "Unknown";
   sinceMs: number;
-  /** Effective time at which it became Disconnected; undefined while it reports. */
+  /** The effective time at which the host became Disconnected; undefined while it reports. */
   silentSinceMs: number | undefined;
-  /** It has reported, and has not been found silent since. A restarted timeout does not change that. */
+  /**
+   * True if the host has reported, and has not been found silent since. Restarting its timeout does not change this.
+   */
   reporting = false;
-  /** See HostView. Only a report resets it, a restarted timeout does not. */
+  /** See `HostView.longSilent`. A report resets it, but restarting the timeout does not. */
   longSilent = false;
   /** The result of the last API probe since the host's last report. */
   apiProbe: ApiProbe | undefined;
@@ -65,31 +68,31 @@ export class TrackedHost {
   machine = "";
   coolUntilMs = -1;
   restartedUntilMs = -1;
-  /** See HostView. */
+  /** The effective time of the host's last restart, or of the end of its last maintenance. */
   returnedMs: number | undefined;
   /**
-   * Until this time, another process or an old directory counts as reporting with this host's identity. `identityConflict`
-   * holds the reason.
+   * Until this time the host has an identity conflict: another process, or an old copy of its data directory, has
+   * recently reported under its id. `identityConflict` describes the conflict.
    */
   identityConflictUntilMs = -1;
   identityConflict = "";
-  /** The fault for which the host itself refuses its directory. */
+  /** Why the host refuses to use its own data directory, according to its last report; empty if it does not. */
   directoryFault = "";
   readonly failureHistory: FailureHistory;
-  /** Effective time of its last report. A restarted timeout does not change it. */
+  /** The effective time of the host's last report. Unlike `baseMs`, it does not change when the timeout restarts. */
   reportedMs = Number.NEGATIVE_INFINITY;
   /** Until this time the host was stopped on purpose, so being unreachable does not count against it. */
   expectedFromMs = Number.NEGATIVE_INFINITY;
-  /** Known on every master, unlike `registered`. */
+  /** True while the host is in maintenance. Every master knows this, whereas only the leader sets `registered`. */
   inMaintenance = false;
   /** When each peer last reported that it cannot reach this host. */
   readonly missedBy = new Map<HostId, number>();
   readonly #timing: DetectTiming;
-  /** How often in a row it was Down or failing, so that its replicas were replaced. */
+  /** How many times in a row the host was Down or failing, so that its replicas were replaced. */
   #failures = 0;
   /**
-   * Grows with `#failures`. The host is avoided from 2 on: when it is Down for the second time, or immediately if it
-   * keeps failing.
+   * Determines for how long the host is avoided as a target for replicas, and grows with `#failures`. The host is
+   * avoided once this reaches 2: when it is Down for the second time, or immediately if it is marked as failing.
    */
   #penalty = 0;
   #failsUntilMs = -1;
@@ -121,8 +124,8 @@ export class TrackedHost {
   }
 
   /**
-   * Checks whether the report is from the newest start of this host on its current data set. `fresh`: it reported
-   * recently.
+   * Checks whether the report comes from the newest start of this host on its current data set. `fresh` is true if the
+   * host has reported recently.
    */
   judge(info: NodeHostInfo, fresh: boolean): Judgement {
     const known = this.registered;
@@ -136,8 +139,9 @@ export class TrackedHost {
     if (this.dataSetId === undefined || this.incarnation === undefined) return ACCEPTED;
     if (this.dataSetId !== info.dataSetId) {
       if (known?.dataSetId !== info.dataSetId) return ACCEPTED;
-      // Either this master has heard a newer data set, and this report is from the old disk. Or this master was away
-      // while another one registered the data set of this report.
+      // The report has the registered data set, but this master last heard another one. Either that other data set is
+      // newer and not registered yet, so this report is from the old disk. Or it is older, and another master
+      // registered the report's data set while this master was away.
       const overtaken = known.pastDataSets.includes(this.dataSetId);
       return overtaken ? ACCEPTED : stale(`data set ${this.dataSetId} was heard since`);
     }
@@ -158,7 +162,8 @@ export class TrackedHost {
   }
 
   #judgeNewStart(info: NodeHostInfo, fresh: boolean): Judgement {
-    // Peers have detected that its directory is a copy. It must not replace the original process.
+    // Peers have detected that the new process runs on a copy of the data directory. It must not replace the original
+    // process, which is still reporting.
     if (fresh && !this.stopping && info.directoryFault !== "") return { verdict: "cloned", why: info.directoryFault };
     const { recoveredSequence } = info;
     if (recoveredSequence >= this.#durableSequence) return ACCEPTED;
@@ -169,7 +174,7 @@ export class TrackedHost {
   hear(info: NodeHostInfo, nowMs: number, gaps: number): void {
     const timing = this.#timing;
     const returned = this.heard && nowMs - this.baseMs > timing.disconnectedMs;
-    // A silence that the host has announced does not count as flapping.
+    // If the host announced that it was stopping, its silence does not count as flapping.
     if (returned && !this.stopping) this.#flap(nowMs);
     const restarted =
       this.dataSetId === info.dataSetId &&
@@ -209,7 +214,7 @@ export class TrackedHost {
   }
 
   #recordFailures(restarted: boolean, nowMs: number): void {
-    // Its peers need a moment to connect again.
+    // After an announced stop, the host's peers need a moment to reconnect, which must not count as an outage.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
     // A restart without an announced stop is a crash, unless this master was cut off and may have missed the
@@ -223,7 +228,9 @@ export class TrackedHost {
     return [...this.missedBy.keys()];
   }
 
-  /** Why its peers cannot reach it since this start; empty = they can, or none has tried. */
+  /**
+   * Why the host's peers have been unable to reach it since its last start. Empty if they can, or if none has tried.
+   */
   get isolation(): string {
     return this.#isolation;
   }
@@ -234,24 +241,27 @@ export class TrackedHost {
   }
 
   /**
-   * True if the host has been isolated for `downMs`. If its link works in one direction, no leader may ever report it
-   * as unreachable.
+   * True if the host has been isolated from its peers for `downMs`. This check is needed because no leader may ever
+   * report the host as unreachable if its link works in one direction.
    */
   isCutOff(nowMs: number): boolean {
     return this.#isolation !== "" && !this.inMaintenance && nowMs - this.#isolatedSinceMs >= this.#timing.downMs;
   }
 
-  /** True while it keeps failing, so that its replicas must leave. */
+  /** True while the host counts as failing (failing.ts), so that its replicas must be moved to other hosts. */
   fails(nowMs: number): boolean {
     return nowMs < this.#failsUntilMs;
   }
 
-  /** True while it fails, and for a time afterwards that grows with each repetition. */
+  /**
+   * True while the host should get no new replicas: while it is failing, and for a cooldown afterwards that grows with
+   * each repeated failure.
+   */
   isAvoided(nowMs: number): boolean {
     return this.#penalty > 1 && nowMs < this.coolUntilMs;
   }
 
-  /** Must be called at every tick while the host has too many recent failures. */
+  /** Marks the host as failing. Must be called at every tick while the host has too many recent failures. */
   fail(nowMs: number): void {
     const lastMs = this.failureHistory.lastMs;
     if (!this.fails(nowMs)) this.#countFailure(nowMs - this.coolUntilMs, 2);
@@ -291,7 +301,7 @@ export class TrackedHost {
     return failureHistory === "" ? avoided : `${failureHistory}, so its leaders and replicas must leave; ${avoided}`;
   }
 
-  /** Records that the host's failures had a cause outside this host. */
+  /** Records that the host's failures so far were not its fault, and clears its penalty. */
   excuse(nowMs: number): void {
     this.failureHistory.excuse(nowMs);
     if (this.isAvoided(nowMs)) this.coolUntilMs = -1;
@@ -300,7 +310,7 @@ export class TrackedHost {
     this.#failsUntilMs = -1;
   }
 
-  /** A maintenance clears the failures before and during it, because the host was probably repaired. */
+  /** Starts or ends a maintenance. Both clear the host's failures, because the host has probably been repaired. */
   setMaintenance(isOn: boolean, nowMs: number): void {
     if (isOn === this.inMaintenance) return;
     this.inMaintenance = isOn;
@@ -325,7 +335,10 @@ export class TrackedHost {
     this.coolUntilMs = Math.max(this.coolUntilMs, untilMs);
   }
 
-  /** Depends on the age of the last report. Down also requires evidence from another source (`missed`). */
+  /**
+   * Derives the liveness from the age of the last report. "down" also requires that `missed` returns true, which means
+   * that the host's peers cannot reach it either.
+   */
   liveness(nowMs: number, missed: () => boolean): Liveness {
     const timing = this.#timing;
     const ageMs = nowMs - this.baseMs;

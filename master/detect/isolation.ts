@@ -3,8 +3,8 @@
  * firewall. A replica there could not take part in its shard, so none may be placed there.
  *
  * A host is isolated if most of its peers cannot reach it, or if it cannot reach most of them. A broken connection
- * counts as a failure for both ends. So the host with the most failures is judged first, and its failures then no
- * longer count for others.
+ * counts as a failure for both ends. So the host with the most failures is judged first. If it is isolated, its failed
+ * connections no longer count against its peers.
  */
 
 import { counted } from "../../shared/text/count.js";
@@ -23,7 +23,7 @@ export interface Attempt {
 export interface Contacts {
   /** Isolated hosts with the reason. */
   readonly isolated: ReadonlyMap<HostId, string>;
-  /** Hosts that have no connection yet in one of the two directions, although there are attempts. */
+  /** Hosts whose outgoing connection attempts, or whose incoming ones, have all been unsuccessful so far. */
   readonly unreached: ReadonlySet<HostId>;
   /** Hosts that at least one peer can reach. */
   readonly reached: ReadonlySet<HostId>;
@@ -73,14 +73,14 @@ function isolatedHosts(attempts: readonly Attempt[]): ReadonlyMap<HostId, string
     const hosts = [...byHost.keys()].filter(
       (hostId) => !isolated.has(hostId) && failuresOf(tally(hostId)) === failures,
     );
-    // With equal numbers of failures the higher id is first, so that the result is stable.
+    // Among hosts with equally many failures, the highest id is judged first, so that the result is deterministic.
     for (const hostId of hosts.sort().reverse()) {
       const found = tally(hostId);
       if (failuresOf(found) === failures && isMostlyFailing(found)) isolated.add(hostId);
     }
   }
   for (const hostId of isolated) {
-    // Hosts that it cannot reach may be isolated themselves.
+    // Count again: the peers that this host cannot reach may have turned out to be isolated themselves.
     const found = tally(hostId);
     if (isMostlyFailing(found)) reasons.set(hostId, reasonOf(hostId, byHost.get(hostId) ?? [], found));
     else isolated.delete(hostId);
@@ -88,7 +88,7 @@ function isolatedHosts(attempts: readonly Attempt[]): ReadonlyMap<HostId, string
   return reasons;
 }
 
-/** Attempts from and to this host, except those that failed because of hosts in `without`. */
+/** Counts the connection attempts from and to this host, except failed ones whose other end is in `without`. */
 function tallyOf(hostId: HostId, own: readonly Attempt[], without: ReadonlySet<HostId>): Tally {
   const counts = { calls: 0, failedCalls: 0, called: 0, failedCalled: 0 };
   for (const { from, to, failed } of own) {

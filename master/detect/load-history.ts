@@ -1,6 +1,6 @@
 /**
- * The load of every host during the last hour, for the curves of the dashboard. Every master keeps its own, so a new
- * leader has them, too. Needs about 4 kB per host.
+ * The load of every host during the last hour, for the dashboard's charts. Every master keeps its own history, so a new
+ * leader has the data too. It takes about 4 kB per host.
  */
 import type { HostLoad } from "../../shared/types/control.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
@@ -8,7 +8,9 @@ import type { HostId, TimeMs } from "../../shared/types/ids.js";
 const STEP_MS = 30_000;
 const STEPS = 120;
 
-/** Each curve has one value per step, oldest first; null: the host did not report, or does not measure it. */
+/**
+ * Each curve has one value per `stepMs`, oldest first. Null if the host did not report, or does not measure the value.
+ */
 export interface LoadCurves {
   readonly stepMs: number;
   readonly writesPerSecond: readonly (number | null)[];
@@ -30,21 +32,22 @@ function sampleOf(load: HostLoad): Sample {
 }
 
 /**
- * The weight of a write latency in a mean. It is never 0, because a host may measure a latency although its rate is 0:
- * the rate is rounded, and counts only the shards that the host leads.
+ * Returns the weight of a host's write latency in a weighted mean, which is its write rate. The weight is never 0,
+ * because a host may measure a latency although its reported rate is 0: the rate is rounded, and counts only the shards
+ * that the host leads.
  */
 export function writeWeight(writesPerSecond: number): number {
   return Math.max(writesPerSecond, 0.01);
 }
 
-/** One curve: a ring with the mean of each step. Unknown values (NaN) do not count. */
+/** A ring buffer with the mean value of each time step of one curve. Unknown values (NaN) are ignored. */
 class Ring {
   readonly #means = new Float32Array(STEPS);
   readonly #weights = new Float32Array(STEPS);
   #last = 0;
 
   add(value: number, step: number, weight: number): void {
-    // Steps that have passed without a report are gaps.
+    // Clear the time steps that have passed without a report, so that they appear as gaps.
     for (let gone = Math.max(this.#last + 1, step - STEPS + 1); gone <= step; gone++) this.#weights[gone % STEPS] = 0;
     this.#last = step;
     if (Number.isNaN(value)) return;
@@ -73,7 +76,7 @@ export class LoadHistory {
   readonly #hosts = new Map<HostId, HostRings>();
   #lastStep = 0;
 
-  /** Takes the load from an accepted report. */
+  /** Records the load from an accepted report. */
   note(hostId: HostId, load: HostLoad, nowMs: TimeMs): void {
     const step = Math.floor(nowMs / STEP_MS);
     if (step !== this.#lastStep) this.#forget(step);
@@ -91,7 +94,7 @@ export class LoadHistory {
     for (const [hostId, { lastStep }] of this.#hosts) if (lastStep <= step - STEPS) this.#hosts.delete(hostId);
   }
 
-  /** Undefined if the host has not reported during the last hour. */
+  /** Returns the host's load curves, or undefined if the host has not reported during the last hour. */
   of(hostId: HostId): LoadCurves | undefined {
     const rings = this.#hosts.get(hostId);
     if (rings === undefined) return undefined;

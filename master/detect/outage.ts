@@ -1,22 +1,23 @@
 /**
- * Limits repairs in a large outage. If many hosts are silent at the same time, this master is probably isolated, or the
- * cause is temporary. If some are silent, only a few repairs run at a time. If half of them are (a third if there are
- * ten or more hosts), masters only observe, unless an operator acknowledges the loss.
+ * Limits repairs when many hosts are silent at the same time, because this master is then probably isolated, or the
+ * cause is temporary. If a smaller share of the hosts is silent, only a few repairs run at a time ("brake"). If half of
+ * them are silent (a third, with ten or more hosts), that is a large outage: the masters only observe and repair
+ * nothing, unless an operator acknowledges the loss.
  *
- * Invariant: the hold depends on the current state, and cannot outlast it for long. It ends when the silent hosts have
- * been below the threshold for `downMs`, because a new master would not hold back then either. It ends sooner if 90 %
- * are back.
+ * Invariant: the suspension of repairs depends on the current state, and cannot outlast that state for long. It ends
+ * when the number of silent hosts has been below the threshold for `downMs`, because a new master would not suspend
+ * repairs then either. It ends sooner if 90 % of the hosts are back.
  */
 import type { DetectTiming } from "./timing.js";
 
-/** Counts machines, not hosts; see MachineTally. */
+/** The input of the outage rules. Both numbers count machines, not hosts (see MachineTally). */
 export interface OutageCounts {
   /**
-   * Registered hosts, except those that nobody waits for: removed or in maintenance, and silent ones that have no
-   * members, were silent long before, or are acknowledged as lost.
+   * The registered hosts that are expected to report. This excludes hosts that are removed or in maintenance, and
+   * silent hosts that have no members, became silent long before, or are acknowledged as lost.
    */
   readonly hosts: number;
-  /** Those of them that are silent (Disconnected or Down). */
+  /** How many of these hosts are silent (Disconnected or Down). */
   readonly silent: number;
 }
 
@@ -41,7 +42,7 @@ export class OutageGuard {
   /** Number of hosts when the outage began; undefined = no outage. */
   #hostsBefore: number | undefined;
   #backSinceMs: number | undefined;
-  /** Last time at which a large part was silent. */
+  /** The last time at which so many hosts were silent that `isLargePart` was true. */
   #largeAtMs = 0;
 
   constructor(timing: DetectTiming) {
@@ -49,15 +50,16 @@ export class OutageGuard {
   }
 
   /**
-   * "ended": the large outage is over, and the timeouts of silent hosts restart. `areReplaced`: another host reports
-   * from the address of each silent one, so none of them will be back.
+   * Returns how far repairs are limited now. "ended" means that a large outage has just ended, and the caller must
+   * restart the timeouts of the silent hosts. `areReplaced` is true if another host reports from the address of each
+   * silent host, so that none of the silent hosts will return.
    */
   update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
     const { hosts, silent } = counts;
     const observe = isLargePart(counts);
     if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
-      // Hosts may cease to count during the outage, and new ones may take the place of silent ones.
+      // The total may shrink during the outage, as hosts stop being expected, and new hosts may replace silent ones.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
       // A host that fails after the others are back is an ordinary failure, which must not wait for an operator.
       const wereBack = this.#backSinceMs !== undefined;

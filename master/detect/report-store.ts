@@ -1,7 +1,7 @@
 /**
- * ReportStore keeps the last report of every host, indexed by shard. It is volatile, and every master has one. It
- * trusts every report it gets, so FailureDetector.onReport must accept the report first. An observation is current
- * while the detector calls its host `fresh`.
+ * ReportStore keeps the last report of every host, indexed by shard. It is kept in memory only, and every master has
+ * one. It trusts every report that it gets, so FailureDetector.onReport must accept the report first. A stored report
+ * counts as current for as long as the detector's view of its host is `fresh`.
  *
  * Performance: a report costs one pass over its entries, and nothing unchanged is copied.
  */
@@ -15,8 +15,8 @@ import { LoadHistory } from "./load-history.js";
 import { StoredReplicas } from "./stored.js";
 
 /**
- * A host reports that it leads a shard. Of all current claims the one with the highest (lineage, term, config change
- * index) counts.
+ * A host's report that one of its replicas leads a shard. If several current reports claim that, the claim with the
+ * highest (lineage, term, config change index) wins.
  */
 export interface LeaderClaim {
   readonly hostId: HostId;
@@ -35,23 +35,26 @@ export interface ReplicaObservation {
 /** The part of a report that is about the host itself. */
 export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
 
-/** Data of a host that does not match its checksums and must be requested again. */
+/**
+ * The parts of a host's report that do not match the host's checksums after a delta, and must be requested again: some
+ * buckets of shards, or everything.
+ */
 export interface Mismatch {
   readonly buckets: readonly number[];
   readonly all: boolean;
 }
 
-/** The highest fence (lineage, term) of any master that a host has obeyed. */
+/** The highest fencing token, a master's (lineage, term), that a host has seen in a request and obeyed. */
 export type ObeyedFence = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
-/** The read-only part, for the planner. */
+/** The read-only interface of the ReportStore, for the planner. */
 export interface ReportView {
   readonly highestReplicaId: ReplicaId;
   /** Grows whenever a replica reports that it has become the leader. */
   readonly leaderChanges: number;
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
-  /** Includes hosts that have only sent deltas. */
+  /** Returns the highest fencing token of each host, including hosts that have only sent deltas and no full report. */
   obeyedFences(): Iterable<ObeyedFence>;
   all(): IterableIterator<HostReport>;
   /** The latest report of a host. */
@@ -64,15 +67,18 @@ export interface ReportView {
   shardIds(): Iterable<ShardId>;
   /** All replicas of the shard that any host runs or stores. */
   replicasOf(shardId: ShardId): readonly ReplicaObservation[];
-  /** Length of `replicasOf`, but cheaper. */
+  /** Returns the same number as `replicasOf(shardId).length`, but is cheaper. */
   countOf(shardId: ShardId): number;
   /** The replica as reported by this host. */
   replicaOn(hostId: HostId, shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined;
   /** Ids of the shard's replicas with data on the host; undefined: the host has not listed its data yet. */
   dataOn(hostId: HostId, shardId: ShardId): readonly ReplicaId[] | undefined;
-  /** Considers only hosts that `fresh` accepts. */
+  /** Returns the shard's leader, considering only the reports of hosts for which `fresh` returns true. */
   leaderOf(shardId: ShardId, fresh: (hostId: HostId) => boolean): LeaderClaim | undefined;
-  /** The last reported leader, even if its host is silent or it leads no more. Only leaders report sizes. */
+  /**
+   * Returns the last reported leader, even if its host is silent or it no longer leads. Use it to find a shard's size,
+   * which only leaders report.
+   */
   lastLeaderOf(shardId: ShardId): LeaderClaim | undefined;
 }
 
@@ -89,7 +95,7 @@ interface HostEntry {
   readonly stored: StoredReplicas | undefined;
 }
 
-/** The part of a shard record that reports repeat. */
+/** The parts of a shard record that also appear in host reports. */
 export type KnownShard = Pick<ShardRecord, "confirmed" | "spec">;
 
 const NO_HOSTS: readonly HostId[] = [];
@@ -103,7 +109,10 @@ export class ReportStore implements ReportView {
   /** Hosts that have not sent a full report. */
   readonly #deltaOnlyHosts = new Map<HostId, ObeyedFence>();
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
-  /** Shards of which a host has ever had more than one replica. They are rare and need an exact count. */
+  /**
+   * Shards of which some host has ever had more than one replica. They are rare. For these shards, `countOf` cannot
+   * simply count hosts.
+   */
   readonly #crowded = new Set<ShardId>();
   /** Leaders that have stepped down or exited. Each is kept until the next leader reports. */
   readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
@@ -113,8 +122,9 @@ export class ReportStore implements ReportView {
   readonly #known: (shardId: ShardId) => KnownShard | undefined;
 
   /**
-   * `reportIntervalMs`: a member whose leader has not heard from it for longer counts as a change. `known`: records of
-   * shard 0. Equal parts of reports are replaced by these objects to save memory; they have no other effect.
+   * If a leader has not heard from a member for longer than `reportIntervalMs`, its shard counts as changed. `known`
+   * looks up a shard's record in shard 0. It only serves to save memory: where a report equals the record, the store
+   * keeps the record's objects instead of the report's.
    */
   constructor(reportIntervalMs: number, known: (shardId: ShardId) => KnownShard | undefined = () => undefined) {
     this.#heardMs = reportIntervalMs;
@@ -137,7 +147,7 @@ export class ReportStore implements ReportView {
     return changed;
   }
 
-  /** Numbers of hosts that have sent a full report, and of those of which only deltas have arrived. */
+  /** The number of hosts that have sent a full report, and the number from which only deltas have arrived. */
   get counts(): { readonly reported: number; readonly deltaOnlyHosts: number } {
     return { reported: this.#hosts.size, deltaOnlyHosts: this.#deltaOnlyHosts.size };
   }
@@ -196,7 +206,9 @@ export class ReportStore implements ReportView {
     else for (const shardIds of [shardsOf(entry), shardsOf(before)]) this.#index(info.hostId, entry, shardIds);
   }
 
-  /** Like `#index`, for the first report of a host: all its shards are new, and have changed. */
+  /**
+   * Indexes a host's first report. This is a faster `#index`, because all of the shards are new and count as changed.
+   */
   #indexFirst(hostId: HostId, entry: HostEntry): void {
     for (const shardId of shardsOf(entry)) {
       if (countIn(entry, shardId) > 1) this.#crowded.add(shardId);
@@ -212,16 +224,16 @@ export class ReportStore implements ReportView {
   }
 
   /**
-   * Handles a delta that cannot be applied. Keeps only the highest master fence (lineage, term) that the host has
-   * obeyed, as it never decreases.
+   * Handles a delta that cannot be applied because no matching full report is stored. Only the highest fencing token (a
+   * master's lineage and term) that the host has obeyed is kept, which is safe because it never decreases.
    */
   onDeltaOnlyHost({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
     this.#deltaOnlyHosts.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
   }
 
   /**
-   * Applies an accepted delta of a host for which `takesDelta` is true. Returns what is missing from earlier messages;
-   * undefined: nothing.
+   * Applies an accepted delta from a host for which `takesDelta` is true. If the checksums show that earlier messages
+   * were missed, returns the parts that must be requested again. Otherwise returns undefined.
    */
   onDelta(delta: HostDelta): Mismatch | undefined {
     const { info } = delta;
@@ -249,7 +261,8 @@ export class ReportStore implements ReportView {
       if (was?.replicaId !== row.replicaId) touched.add(row.shardId);
       if (row.replicaId > this.#highestReplicaId) this.#highestReplicaId = row.replicaId;
     }
-    // If a bucket does not match although the delta contains all its entries, the other entries in it are outdated.
+    // Each checksum covers one bucket of shards. If the delta contains all entries of a bucket and the checksum still
+    // does not match, the other stored entries of that bucket are outdated.
     const wrong = entry.sums.differing(delta.sums).filter((bucket) => delta.buckets.includes(bucket));
     if (wrong.length > 0) {
       const given = new Set(info.clusterInfo.map((row) => row.shardId));
@@ -259,7 +272,7 @@ export class ReportStore implements ReportView {
     }
     const { clusterInfo: _rows, logInfo, logInfoIncluded, ...own } = info;
     if (logInfoIncluded) {
-      // Rare: the list changes only when replicas are created or removed.
+      // This is rare: the list of stored replicas changes only when replicas are created or removed.
       const next = { ...entry, info: own, stored: this.#stored(info, entry), logSum: logSumOf(logInfo) };
       this.#hosts.set(info.hostId, next);
       for (const shardIds of [touched, shardsOf(next), shardsOf(entry)]) this.#index(info.hostId, next, shardIds);
@@ -270,7 +283,10 @@ export class ReportStore implements ReportView {
     return mismatch(entry, delta);
   }
 
-  /** The list in this report, or the last one from the same start plus the replicas that were loaded since. */
+  /**
+   * Returns the replicas whose data the host stores. If the report does not list them, uses the last list from the same
+   * start of the host, plus the replicas that have been running since.
+   */
   #stored(info: NodeHostInfo, before: HostEntry | undefined): StoredReplicas | undefined {
     const stored = info.logInfoIncluded ? new StoredReplicas() : sameStart(info, before);
     if (stored === undefined) return undefined;
@@ -385,7 +401,7 @@ export class ReportStore implements ReportView {
   }
 }
 
-/** A spread would reserve memory for 16 more hosts in each list, and `concat` is slow. */
+/** Returns the list with the host appended. A spread would reserve memory for 16 more hosts, and `concat` is slow. */
 function withHost(hosts: readonly HostId[], hostId: HostId): HostId[] {
   return hosts.toSpliced(hosts.length, 0, hostId);
 }

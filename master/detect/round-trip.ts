@@ -4,7 +4,7 @@
  */
 import type { PeerContact } from "../../shared/types/control.js";
 
-/** Three minutes, with the default `downAfter`. */
+/** The number of reports in one measurement period, which is three minutes with the default `downAfter`. */
 const PERIOD_REPORTS = 60;
 
 export interface RoundTrip {

@@ -1,6 +1,6 @@
 /**
- * The replicas that a host stores, by shard, running or not. Nearly always there is one per shard, which is stored as a
- * plain number, because a master keeps a million of them.
+ * The ids of the replicas whose data a host stores, by shard, whether or not they run. There is nearly always one per
+ * shard. It is stored as a plain number instead of an array, because a master may keep a million of them.
  */
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 

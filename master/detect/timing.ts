@@ -1,6 +1,7 @@
 /**
- * All times of detection and repair, derived from one setting: how long a host may be silent before its replicas are
- * replaced. Times that hosts need, too, are defined in shared/config; this file adds those that only masters use.
+ * The timeouts for failure detection and repair. All are derived from one setting: how long a host may be silent before
+ * its replicas are replaced. The timeouts that hosts need too are defined in shared/config. This file adds those that
+ * only masters use.
  */
 import {
   type ControlTiming,
@@ -15,18 +16,18 @@ export interface DetectTiming extends ControlTiming {
   /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
-   * A longer gap in the event loop is excluded from the effective clock. `tick` must be called at least twice as
-   * often.
+   * A longer stall of the event loop is excluded from the effective clock (clock.ts). The detector's `tick` must be
+   * called at least twice within this time.
    */
   readonly loopLagMs: number;
   /**
-   * Maximum time in which a probe must return through the bus. After that, this master assumes that it receives no
-   * messages.
+   * A master checks its connection by sending probe messages to itself over the bus. If none comes back within this
+   * time, the master assumes that it receives no messages at all.
    */
   readonly probeTimeoutMs: number;
   /**
-   * After a longer interruption of the bus connection this master only observes for `reconnectQuietMs`, because the
-   * hosts reconnect at different moments.
+   * If the bus connection was interrupted for longer than this, the master makes no changes for `reconnectQuietMs`
+   * afterwards, because the hosts reconnect at different moments.
    */
   readonly linkGapMs: number;
   readonly reconnectQuietMs: number;
@@ -43,8 +44,8 @@ export interface DetectTiming extends ControlTiming {
   readonly flapCoolMs: number;
   readonly flapWindowMs: number;
   /**
-   * A host that is Down repeatedly, or failing, gets no replicas for 4 × `downMs`, then 16 ×, up to this limit. The count is reset
-   * after the host has been healthy for as long.
+   * A host that is Down repeatedly, or failing, gets no replicas for 4 × `downMs`, the next time for 16 × `downMs`, and
+   * so on up to this limit. The penalty is reset once the host has been healthy for this long.
    */
   readonly failCoolMaxMs: number;
   /** The crashes and outages of a host within this time decide whether it is failing. */
@@ -52,8 +53,8 @@ export interface DetectTiming extends ControlTiming {
   /** After this long without a crash or an outage, a host has stopped failing. */
   readonly steadyMs: number;
   /**
-   * Two running hosts that have not connected within this time cannot connect. It covers a connect timeout, a backoff
-   * and two reports.
+   * If two running hosts have not connected within this time, they are assumed to be unable to. The time covers a
+   * connect timeout, a backoff and two reports.
    */
   readonly reachMs: number;
 }
@@ -79,7 +80,7 @@ export function deriveTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectTimi
   };
 }
 
-/** Problems of the given times, one per line; empty = valid. */
+/** Validates the timeouts, and returns one message for each problem. The result is empty if they are valid. */
 export function timingProblems(t: DetectTiming): string[] {
   const problems = controlTimingProblems(t);
   if (!(t.downMs >= DOWN_AFTER_MIN_MS && t.downMs <= DOWN_AFTER_MAX_MS)) {

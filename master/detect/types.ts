@@ -35,10 +35,13 @@ export type HostState =
   | "Maintenance"
   | "Removed";
 
-/** Depends only on the age of the last report and on evidence from peers, not on settings by operators or the host. */
+/**
+ * How alive a host appears. Unlike HostState, it depends only on the age of the last report and on evidence from peers,
+ * and not on anything that an operator or the host itself has set.
+ */
 export type Liveness = "unknown" | "up" | "suspect" | "disconnected" | "down";
 
-/** The result of asking a silent host on its API port, directly and through other hosts. */
+/** The result of probing a silent host on its API port, both directly and through other hosts. */
 export type ApiProbe =
   | { readonly kind: "pending" }
   | { readonly kind: "unanswered"; readonly why: string }
@@ -52,32 +55,42 @@ export interface HostView {
   readonly hostId: HostId;
   readonly state: HostState;
   readonly liveness: Liveness;
-  /** The last report is younger than the Suspect time, so its content is current. */
+  /** True if the last report is younger than `suspectMs`, so that its content counts as current. */
   readonly fresh: boolean;
   /**
-   * The host is not fresh, but not known to be silent either. It was reporting, and this master has listened for less
-   * than `disconnectedMs` since then, or since its own link came back.
+   * True if the host has no fresh report, but is not known to be silent either. It was reporting, and this master has
+   * been listening for less than `disconnectedMs` since that report, or since the master's own connection came back.
    */
   readonly unheard: boolean;
   /**
-   * It was silent for longer than the window of an outage, before any large outage began, and has not reported since.
+   * True if the host has been silent for longer than `outageWindowMs`, and reached that point outside of a large
+   * outage. It stays true until the host reports again.
    */
   readonly longSilent: boolean;
-  /** It keeps crashing, freezing or losing its links, whatever its state at this moment. Its replicas must leave. */
+  /**
+   * True if the host keeps crashing, freezing or losing its links, whatever its state at this moment. Its replicas must
+   * be moved to other hosts.
+   */
   readonly fails?: boolean;
   /**
-   * It has recently crashed or been unreachable more than once, but not necessarily often enough to count as failing.
+   * True if the host has recently crashed or been unreachable more than once, but not necessarily often enough to count
+   * as failing.
    */
   readonly isUnsteady?: boolean;
-  /** Effective time at which its last series of crashes began; undefined if it had none recently. */
+  /** The effective time at which the host's last series of crashes began; undefined if it had none recently. */
   readonly crashingSinceMs?: number | undefined;
-  /** Effective time at which it came back from the last crash of that series. */
+  /** The effective time at which the host came back from the last crash of the series in `crashingSinceMs`. */
   readonly lastCrashMs?: number | undefined;
-  /** Effective time at which it came back from its last crash, even a single one. */
+  /** The effective time at which the host came back from its last crash, even if that was not part of a series. */
   readonly crashedMs?: number | undefined;
-  /** Effective time of its last restart, or of the end of its last maintenance. The first start does not count. */
+  /**
+   * The effective time of the host's last restart, or of the end of its last maintenance. Its first start does not
+   * count.
+   */
   readonly returnedMs?: number | undefined;
-  /** Undefined while the host is fresh, and if it is not registered. */
+  /**
+   * The result of probing the silent host's API port. Undefined while the host is fresh, or if it is not registered.
+   */
   readonly apiProbe?: ApiProbe | undefined;
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
@@ -85,25 +98,35 @@ export interface HostView {
   /** Taken from the host's last report; undefined if there was none. */
   readonly incarnation: Incarnation | undefined;
   readonly dataSetId: DataSetId | undefined;
-  /** Leaders on other hosts do not hear from it. */
+  /** True if the leaders on other hosts do not hear from this host. */
   readonly unreachableForPeers: boolean;
-  /** It has connections with peers in both directions, or no peer tries to connect (as with older versions). */
+  /**
+   * True if the host has connections with peers in both directions, or if no peer tries to connect (as with older
+   * versions).
+   */
   readonly reached: boolean;
-  /** The round-trip times to the few hosts that it probes. */
+  /** The round-trip times from this host to the few peers that it probes. */
   readonly roundTrips?: ReadonlyMap<HostId, RoundTrip>;
   readonly reason: string;
 }
 
 /**
- * standby: not the leader. warming, observer: no planning, see `reasons`. braked: only a few repairs at a time.
+ * How far this master may act:
+ * - standby: it is not the leader.
+ * - warming, observer: it plans no changes. `DetectorView.reasons` says why.
+ * - braked: it runs only a few repairs at a time, because many hosts are silent.
+ * - normal: it is not restricted.
  */
 export type Mode = "standby" | "warming" | "normal" | "braked" | "observer";
 
-/** Why the masters stop or limit their changes. These are waits of the planner (master/plan/waits.ts). */
+/** Why the masters stop or limit their changes. The planner shows these among its waits (master/plan/waits.ts). */
 export type ModeReason =
   | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }
   | { readonly kind: "deaf"; readonly cause: "link" | "probes" }
-  /** The hosts that are awaited: `running` answer on their API port, `gone` do not. Both are empty when all are back. */
+  /**
+   * A large outage, with the silent hosts: those in `running` answer on their API port, and those in `gone` do not.
+   * Both lists are empty once all hosts are back.
+   */
   | { readonly kind: "outage"; readonly gone: readonly HostId[]; readonly running: readonly HostId[] }
   | { readonly kind: "failingAlike"; readonly hostIds: readonly HostId[] }
   | { readonly kind: "zoneDown"; readonly zone: string; readonly leftMs: number };
@@ -112,19 +135,19 @@ export interface DetectorView {
   /** Current time on the effective clock; the planner's `nowMs`. */
   readonly effectiveMs: number;
   readonly mode: Mode;
-  /** Why the mode is not normal, and the zones that are waited for. */
+  /** Why the mode is not "normal", and which failed zones the masters are waiting for. */
   readonly reasons: readonly ModeReason[];
   /** This master leads, and its connection to the bus works. */
   readonly connected: boolean;
   /** This master has led for less than `warmUpMs`. Hosts that start together with it may not be registered yet. */
   readonly isNew: boolean;
-  /** Replicas may be restarted where their data is. */
+  /** True if the planner may restart stopped replicas on the hosts that have their data. */
   readonly mayRestart: boolean;
-  /** Repairs, new shards and the removal of zombies are allowed. */
+  /** True if the planner may repair shards, create shards, and remove zombies (replicas that are no longer members). */
   readonly mayPlan: boolean;
   /** Fraction of the normal number of concurrent repairs, 0 to 1. */
   readonly repairFraction: number;
-  /** Set while so many hosts crash or freeze that they probably share a cause. Their replicas then stay. */
+  /** Set while so many hosts crash or freeze that they probably share a cause. Their replicas are then not replaced. */
   readonly failingAlike?: readonly HostId[];
   readonly hosts: ReadonlyMap<HostId, HostView>;
 }
@@ -141,14 +164,17 @@ export interface RegisteredHost {
   readonly zone: string;
   /** Value of its label `machine`; empty = none. */
   readonly machine: string;
-  /** It is recorded as lost, by an operator or after a long silence. */
+  /** True if the host is recorded as lost, by an operator or after a long silence. */
   readonly acknowledged: boolean;
-  /** No shard has a member on it, or is getting one. Default: false. */
+  /** True if no shard has a member on the host, or is adding one there. Default: false. */
   readonly empty?: boolean;
   readonly removed: boolean;
 }
 
-/** Input of FailureDetector.setHosts. `wallClockMs` is only used to determine whether a maintenance has ended. */
+/**
+ * Converts the host records into the input of FailureDetector.setHosts. `wallClockMs` is only used to determine whether
+ * a maintenance has ended.
+ */
 export function* registeredHosts(db: MasterView, wallClockMs: number): Generator<RegisteredHost> {
   for (const host of db.hosts.values()) {
     const { hostId, raftAddress, dataSetId, pastDataSets, incarnation, removed } = host;

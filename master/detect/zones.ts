@@ -1,6 +1,6 @@
 /**
- * The zone rule: if most hosts of one zone are silent and the others are not, the zone has failed, and such
- * failures are mostly temporary. So its hosts do not count as Down until the hold time is over.
+ * Detects the failure of a zone: most of its hosts are silent, while the hosts of other zones are not. Such failures
+ * are usually temporary, so the zone's hosts do not count as Down until `zoneHoldMs` has passed.
  */
 import type { OutageCounts } from "./outage.js";
 import type { ModeReason } from "./types.js";
@@ -18,7 +18,7 @@ export class ZoneGuard {
     this.#holdMs = holdMs;
   }
 
-  /** `counts` is keyed by zone. The failure of a zone ends when enough of its hosts are back. */
+  /** Updates which zones have failed, from the counts of each zone. A failure ends when enough hosts are back. */
   update(counts: ReadonlyMap<string, OutageCounts>, nowMs: number): void {
     let hosts = 0;
     let silent = 0;
@@ -40,13 +40,13 @@ export class ZoneGuard {
     return sinceMs !== undefined && nowMs - sinceMs < this.#holdMs;
   }
 
-  /** One for each zone that is held. */
+  /** Returns one reason for each failed zone whose replicas are not being replaced yet. */
   reasons(nowMs: number): ModeReason[] {
     const held = [...this.#outSinceMs].filter(([zone]) => this.holds(zone, nowMs));
     return held.map(([zone, sinceMs]) => ({ kind: "zoneDown", zone, leftMs: this.#holdMs - (nowMs - sinceMs) }));
   }
 
-  /** Must be called when this master becomes the leader, so that it measures the hold time itself. */
+  /** Must be called when this master becomes the leader, so that it starts its own timer for each failed zone. */
   reset(): void {
     this.#outSinceMs.clear();
   }
