@@ -1,6 +1,7 @@
 /**
- * Forecasts how far the files of shards on disk grow during a backup. LMDB reuses no page while a reader is open, so
- * every change takes new pages until its shard is saved. Any replica may be the one that is read.
+ * Forecasts how much the files of on-disk shards grow during a backup. LMDB reuses no page while a reader is open, so
+ * every change takes new pages until the backup has saved the shard. The backup may read from any replica, so the
+ * growth is counted for every voter.
  */
 import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { ShardLoad } from "../../shared/types/control.js";
@@ -19,8 +20,8 @@ export function* backupGrowth({ db, reports }: PlanView): Sliced<Map<HostId, num
   const loadOf = (shardId: number): ShardLoad | undefined => reports.lastLeaderOf(shardId)?.info.load;
   for (const { spec, ranges } of db.keyspaces.values()) {
     if (storageOf(spec.app) !== "disk") continue;
-    // All shards of a keyspace are pinned together, and then saved one by one. On average a shard waits for half of the
-    // others.
+    // A backup opens a reader on all shards of a keyspace at the same time, and then saves them one by one. So on
+    // average a shard waits for half of the other shards.
     const bytes = ranges.reduce((sum, { shardId }) => sum + (loadOf(shardId)?.sizeBytes ?? 0), 0);
     for (const { shardId } of ranges) {
       const { writesPerSecond = 0, bytesPerSecond = 0, sizeBytes = 0, items = 0 } = loadOf(shardId) ?? {};

@@ -1,6 +1,6 @@
 /**
- * The notes in `status` about disks and heaps: which are nearly full, which repairs lack free space, and whether the
- * other machines could take over the replicas of a lost one.
+ * Produces the notes in `status` about disk space and heap: which hosts are nearly full, which repairs lack free space,
+ * and whether the other machines could take over the replicas of a lost machine.
  */
 
 import type { Sliced } from "../../shared/scheduling/sliced.js";
@@ -80,7 +80,10 @@ function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): Sliced
   return lines.slice(0, NAMED_MAX);
 }
 
-/** `hosts` must be sorted with the emptiest host first. */
+/**
+ * Describes a shortage of the resource, now or after the loss of one machine. Returns undefined if there is none.
+ * `hosts` must be sorted with the emptiest host first.
+ */
 function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: readonly HostRecord[]) {
   const { one, many } = TEXTS[resource.name];
   const waiting = plan.shards.filter(({ lacks }) => lacks?.includes(resource.name)).length;
@@ -111,14 +114,17 @@ function fullestMachines({ view }: PlanContext, resource: Resource, hosts: reado
   return fullest.slice(0, TRIED_MAX).map(({ hostIds }) => hostIds);
 }
 
-/** False if a replica of the lost hosts would find no new host for lack of this resource. */
+/**
+ * Simulates the loss of the `lost` hosts. Returns false if one of their replicas would find no new host for lack of
+ * this resource.
+ */
 function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId[], hosts: readonly HostRecord[]) {
   const { db, reports } = ctx.view;
   const others = hosts.filter(({ hostId }) => !lost.includes(hostId));
   ctx.capacity.forgetAssumed();
   for (const { shardId, replicaId, role } of lost.flatMap((hostId) => [...reports.replicasOn(hostId)])) {
     const shard = db.shards.get(shardId);
-    // The data of a replica that has moved away stays for a while.
+    // Skip a replica that has already moved away. Its host still reports it, because its data is kept for a while.
     if (shard?.confirmed?.removed.has(replicaId) === true) continue;
     if (shard === undefined || role === "witness" || reports.lastLeaderOf(shardId)?.info.load === undefined) continue;
     const taken = new Set(reports.replicasOf(shardId).map(({ hostId }) => hostId));

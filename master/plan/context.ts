@@ -1,6 +1,7 @@
 /**
- * State of one planning pass: the view, the memory of earlier passes, and the decisions so far, so that each decision
- * takes the earlier ones into account. Every pass creates a new one.
+ * The state of one planning pass, which is one run of the planner. It holds the input view, the memory of earlier
+ * passes, and the decisions so far, so that each decision takes the earlier ones into account. Every pass creates a new
+ * context.
  */
 
 import type { HostLoad } from "../../shared/types/control.js";
@@ -25,7 +26,7 @@ export class PlanContext {
   readonly view: PlanView;
   readonly current: CurrentReports;
   readonly capacity: HostCapacity;
-  /** Time of the effective clock. */
+  /** The current time on the failure detector's effective clock (master/detect/clock.ts). */
   readonly nowMs: number;
   readonly seed: number;
   readonly memory: PassMemory;
@@ -33,7 +34,10 @@ export class PlanContext {
   readonly #planned = new Map<HostId, number>();
   /** Total weight (transfer-weight.ts) of the open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
-  /** The sum of the ids of those operations. It changes whenever one of them begins or ends, which shows progress. */
+  /**
+   * For each host, the sum of the ids of the open operations that add a replica to it. The sum changes whenever such an
+   * operation begins or ends, which shows that the host makes progress.
+   */
   readonly #incomingIds = new Map<HostId, number>();
   /** The number of open repairs that bring a large shard to each host. */
   readonly #incomingLarge = new Map<HostId, number>();
@@ -56,7 +60,7 @@ export class PlanContext {
   /** The number of repairs in flight, and their total weight. */
   repairsOpen = 0;
   repairsWeight = 0;
-  /** Hosts that should not lead as long as faster hosts can. */
+  /** The hosts that are slow, and should not lead shards as long as faster hosts can. */
   readonly slow: SlowHosts;
 
   constructor(view: PlanView, nowMs: number, seed: number) {
@@ -67,7 +71,7 @@ export class PlanContext {
     this.seed = seed;
     this.memory = new PassMemory(view.memory, nowMs, view.config.coolMs);
     for (const operation of view.db.operations.values()) this.#count(operation);
-    // The stall timer must also run while no repair is waiting for the host.
+    // This call updates each host's stall timer, which must also run while no repair is waiting for the host.
     for (const hostId of this.#incoming.keys()) this.areSnapshotTransfersStalled(hostId);
     this.slow = slowHosts(this);
   }
@@ -92,8 +96,8 @@ export class PlanContext {
 
   /**
    * True if the operation has been stuck at one step for `downMs` without transferring data, for example because its
-   * shard has lost its quorum. It then no longer counts towards the limits. Otherwise a few such shards would block all
-   * repairs.
+   * shard has lost its quorum. Such an operation no longer counts towards the limits on concurrent repairs. Otherwise a
+   * few stuck shards would block all repairs.
    */
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;
@@ -126,9 +130,9 @@ export class PlanContext {
   }
 
   /**
-   * True if the host has recently failed, has failed as the target of a snapshot transfer, or has had an unhealthy
-   * replica. Such a host is the last choice for a repair, and balancing must not bring back the replicas that have just
-   * left it.
+   * True if the host should get no new replicas if possible: it has recently failed, a snapshot transfer to it has
+   * failed, or it has had an unhealthy replica. Such a host is the last choice for a repair, and balancing must not
+   * bring back the replicas that have just left it.
    */
   isAvoided(hostId: HostId): boolean {
     const host = this.host(hostId);
@@ -142,7 +146,7 @@ export class PlanContext {
     return this.#additions;
   }
 
-  /** All registered hosts, in table order. */
+  /** All registered hosts, in the deterministic iteration order of their table. */
   get hosts(): readonly HostRecord[] {
     this.#hosts ??= [...this.view.db.hosts.values()];
     return this.#hosts;
@@ -159,8 +163,8 @@ export class PlanContext {
   }
 
   /**
-   * Data set of the host if it reports, is in use, and runs on its registered data set; otherwise undefined. Cached for
-   * the pass.
+   * Returns the host's data set if the host reports, runs on its registered data set, and is not being evacuated (see
+   * `evacuationReason`). Otherwise returns undefined. The result is cached for the pass.
    */
   steadyDataSet(hostId: HostId): DataSetId | undefined {
     if (this.#steady.has(hostId)) return this.#steady.get(hostId);
@@ -172,8 +176,8 @@ export class PlanContext {
   }
 
   /**
-   * True if changes are allowed: warm-up is over, there is no large outage, and planning is not paused. Otherwise
-   * replicas are only restarted in place.
+   * True if the planner may make changes: this master has finished its warm-up, there is no large outage, and planning
+   * is not paused. Otherwise the planner only restarts replicas in place.
    */
   get mayPlan(): boolean {
     return this.view.detector.mayPlan && !this.view.db.scheduler.paused && this.view.observeOnly === "";
@@ -191,7 +195,10 @@ export class PlanContext {
     return this.#restraints;
   }
 
-  /** Why this host should not lead although it may be alive: it is taken out of use, or keeps failing. */
+  /**
+   * Returns why leaders must leave this host although it may be alive: it is being taken out of use, or it keeps
+   * failing. Undefined if they may stay.
+   */
   evacuationReason(hostId: HostId): EvacuationReason | undefined {
     const record = this.view.db.hosts.get(hostId);
     if (record === undefined) return undefined;
@@ -203,8 +210,8 @@ export class PlanContext {
   }
 
   /**
-   * True while the host's process is so new that its code is not optimized yet. eligibility.ts says what that means for
-   * leader transfers.
+   * True while the host's process is so new that V8 has not optimized its code yet. eligibility.ts says what that means
+   * for leader transfers.
    */
   isCold(hostId: HostId): boolean {
     return (this.view.reports.of(hostId)?.uptimeMs ?? Number.POSITIVE_INFINITY) < this.view.config.coldMs;
@@ -224,17 +231,17 @@ export class PlanContext {
     return this.#fullHosts;
   }
 
-  /** True while the disk of the host is full. Its replicas do not take over a leadership then. */
+  /** True while the host's disk is full. Its replicas do not take over as leaders during that time. */
   isDiskFull(hostId: HostId): boolean {
     return this.fullHosts.get(hostId)?.diskFull === true;
   }
 
-  /** Undefined unless an operator holds the shard. */
+  /** Returns the operator's hold on the shard, or undefined if the shard is not on hold. */
   holdOf(shard: ShardRecord): Hold | undefined {
     return shard.holdUntilMs > this.view.wallClockMs ? { kind: "held", reason: shard.holdReason } : undefined;
   }
 
-  /** Why balancing leaves the shard alone; undefined = it does not. */
+  /** Returns why balancing must skip the shard (a hold, or a `balance` placement rule), or undefined if it need not. */
   heldBack(shard: ShardRecord): HeldBack | undefined {
     const balance = shard.spec.placement.length === 0 ? "on" : this.rules(shard.spec).balance;
     return balance === "on" ? this.holdOf(shard) : { kind: "balanceRule", balance };
@@ -245,7 +252,10 @@ export class PlanContext {
     return this.view.db.quarantines.get(shardId)?.replicaIds.includes(replicaId) === true;
   }
 
-  /** Number of shards that the host leads, without retired ones, and with those that this pass transfers to it. */
+  /**
+   * Returns the number of shards that the host leads, plus those that this pass transfers to it. Shards that a split
+   * has retired do not count.
+   */
   leaderCount(hostId: HostId): number {
     const reported = this.view.reports.of(hostId)?.load.leaders ?? 0;
     return reported - (this.#retiredCounts.leaders.get(hostId) ?? 0) + (this.#leadersGiven.get(hostId) ?? 0);
@@ -256,13 +266,19 @@ export class PlanContext {
     return this.#retired;
   }
 
-  /** Records an operator's choice of a leader, which balancing and the planner module leave alone for `coolMs`. */
+  /**
+   * Records that an operator has chosen the shard's leader. Neither balancing nor the operator's custom planner module
+   * moves that leadership for `coolMs`.
+   */
   noteLeaderChosen(shardId: ShardId, replicaId: ReplicaId): void {
     this.memory.startCooldown(["leaderChosen", shardId]);
     this.memory.startCooldown(["chosenToLead", shardId, replicaId]);
   }
 
-  /** True if an operator is choosing a leader for the shard, or has chosen this one since its host last restarted. */
+  /**
+   * True if an operator's request to transfer the shard's leadership is in progress, or if an operator has recently
+   * chosen this leader and its host has not restarted since.
+   */
   isLeaderChosen({ hostId, info: { shardId, replicaId } }: LeaderClaim): boolean {
     if (this.view.requestedLeaders?.has(shardId) === true) return true;
     const sinceReturnMs = this.nowMs - (this.host(hostId)?.returnedMs ?? Number.NEGATIVE_INFINITY);
@@ -294,7 +310,8 @@ export class PlanContext {
   }
 
   /**
-   * True if no snapshot transfer to the host has begun or ended for so long that a repair stops waiting for the host.
+   * True if the snapshot transfers to the host appear stalled, because none has begun or ended for a long time. A
+   * repair then stops waiting for this host.
    */
   areSnapshotTransfersStalled(hostId: HostId): boolean {
     const timeoutMs = Math.max(BUSY_WAIT_MS_MIN, this.view.config.timing.downMs);
@@ -310,14 +327,14 @@ export class PlanContext {
     return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
   }
 
-  /** Counts a repair that adds a replica to the host, if it copies a large shard. */
+  /** Counts a repair in `incomingLarge` of its target host, if the repair transfers a large shard. */
   countSnapshotTransfer({ shardId, kind }: Pick<Operation, "shardId" | "kind">, to: HostId): void {
     if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
   }
 
   /**
-   * Reserves capacity for the replicas that an open or planned operation creates. During a split, each member holds the
-   * shard's data twice.
+   * Marks the shard as changing, and reserves capacity for the replicas that its open or planned operation creates. A
+   * split needs capacity on the host of every member, because each of them stores the shard's data twice.
    */
   noteSteps({ shardId, kind, steps }: Pick<Operation, "shardId" | "kind" | "steps">): void {
     this.#changing.add(shardId);
@@ -359,7 +376,10 @@ export class PlanContext {
     return this.replicaCount(hostId) - (this.#outgoing.get(hostId) ?? 0);
   }
 
-  /** Like `replicaCountAfterMoves`, without the replicas of retired shards. */
+  /**
+   * Returns the host's number of replicas for balancing: like `replicaCountAfterMoves`, but without the replicas of
+   * shards that a split has retired.
+   */
   weightOf(hostId: HostId): number {
     return this.replicaCountAfterMoves(hostId) - (this.#retiredCounts.replicas.get(hostId) ?? 0);
   }
@@ -388,8 +408,8 @@ export class PlanContext {
   }
 
   /**
-   * A pseudo-random number in [0, bound) that depends only on the seed, the shard, and `which` (for several numbers per
-   * shard).
+   * Returns a pseudo-random integer in [0, bound) that depends only on the seed, the shard and `which`. Vary `which` to
+   * draw several numbers for the same shard.
    */
   pick(shardId: ShardId, bound: number, which = 0): number {
     let x = (this.seed ^ Math.imul(shardId, 0x9e3779b1) ^ Math.imul(which, 0x27d4eb2f)) >>> 0;

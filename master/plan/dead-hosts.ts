@@ -1,8 +1,9 @@
 /**
- * Removes hosts that are down and hold nothing, if the setting `removeDownAfter` asks for that.
+ * Removes hosts that are down and have no replicas, if the setting `removeDownAfter` asks for that.
  *
- * Invariant (M20): a removal cannot be undone, so it needs an unbroken time in which this master has seen the host down and
- * empty, and has had no reason to doubt what it sees. Any doubt starts that time again, and so does a new leading master.
+ * Invariant (M20 in the simulator): a removal cannot be undone. So this master must have seen the host down and empty
+ * for the whole period, without any reason to doubt its view, such as an outage or a maintenance. Any such doubt
+ * restarts the period, and so does a change of the leading master.
  */
 import { durationText } from "../../shared/text/duration.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -11,7 +12,10 @@ import type { PlanContext } from "./context.js";
 import { commit } from "./repair/host-requests.js";
 import type { PlannedAction, PlanView } from "./types.js";
 
-/** Must run after all rules that place replicas, because a new shard may reserve a voter on a silent host. */
+/**
+ * Plans the removal of the hosts that have been down and empty for long enough. It must run after all rules that place
+ * replicas, because a new shard may assign a voter to a silent host.
+ */
 export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
   const { config, wallClockMs: atMs } = ctx.view;
   const { removeDownMs } = config;
@@ -21,7 +25,8 @@ export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
   const inOperations = hostsInOperations(ctx.view);
   const liveZones = new Set(ctx.hosts.filter(({ hostId }) => ctx.current.has(hostId)).map(zoneOf));
   const reason = `down without replicas for ${durationText(removeDownMs)} (removeDownAfter)`;
-  // A zone outage can outlast the repair of its replicas, and its hosts still return with the zone.
+  // Keep a host while its whole zone is silent. A zone outage can last longer than the repair of its replicas, and its
+  // hosts still return with the zone.
   return dead
     .filter((host) => !inOperations.has(host.hostId) && (zoneOf(host) === "" || liveZones.has(zoneOf(host))))
     .filter(({ hostId }) => ctx.memory.host(hostId).hasLasted("removable", removeDownMs))
@@ -37,18 +42,26 @@ export function removalInMs({ memory, detector, config }: PlanView, hostId: Host
 function isDeadAndEmpty(ctx: PlanContext, { hostId, removed }: HostRecord): boolean {
   const host = ctx.host(hostId);
   if (removed || host?.state !== "Down" || ctx.replicaCount(hostId) > 0) return false;
-  // A host stays Down until it reports, so it may be running again without a connection to NATS.
+  // A host stays Down until it reports, so it may be running again without a connection to NATS. The probe of its API
+  // port shows that.
   return host.apiProbe === undefined || host.apiProbe.kind === "unanswered";
 }
 
-/** False during a warm-up, an outage, a pause, a recovery of the masters, or the maintenance of any host. */
+/**
+ * True if nothing unusual is going on that could explain a host's silence: no warm-up, outage, scheduler pause or
+ * recovery of the masters, and no host in maintenance.
+ */
 function isOrdinaryTime({ view, restraints, hosts }: PlanContext): boolean {
   if (restraints.length > 0 || view.masterLineage > view.db.confirmedLineage) return false;
-  // An operator who switches off several machines may have forgotten to name one of them.
+  // Any maintenance counts, because an operator who switches off several machines may have forgotten to put one of them
+  // into maintenance.
   return !hosts.some(({ removed, maintenanceUntilMs }) => !removed && maintenanceUntilMs > view.wallClockMs);
 }
 
-/** An operation may still run after it has removed the host's last member. */
+/**
+ * Returns the hosts that open operations refer to. An operation may still be open after it has removed a host's last
+ * member.
+ */
 function hostsInOperations({ db }: PlanView): ReadonlySet<HostId> {
   const targets = [...db.operations.values()].flatMap(({ steps }) => steps.flatMap((step) => step.targets));
   return new Set(targets.map(({ hostId }) => hostId));

@@ -1,7 +1,8 @@
 /**
- * Removes deleted shards from shard 0, which would otherwise grow forever. A shard is removed only when every host that
- * may return with its data reports, lists its data and has had none of the shard for `forgetMs`, so that no old request
- * can still arrive. If it were removed too early, a returning host would keep data that nothing deletes.
+ * Removes the records of deleted shards from shard 0, which would otherwise grow forever. A record is removed only when
+ * every host that could still have the shard's data is reporting, has listed its stored replicas, and has had none of
+ * this shard for `forgetMs`. That delay ensures that no old request can still arrive. If the record were removed too
+ * early, a returning host would keep data that nothing ever deletes.
  */
 
 import { counted } from "../../shared/text/count.js";
@@ -23,7 +24,7 @@ export class TombstoneCollector {
     this.#ctx = ctx;
   }
 
-  /** Must be called for every deleted shard that is checked. */
+  /** Collects the shard if its record can be removed. Must be called for every deleted shard that the pass checks. */
   see(shard: ShardRecord): void {
     const ctx = this.#ctx;
     const { shardId, tombstone } = shard;
@@ -47,9 +48,11 @@ export class TombstoneCollector {
 interface AbsentHosts {
   /** These hosts were removed or replaced by another host, so their data never returns. */
   readonly gone: ReadonlySet<HostId>;
-  /** These hosts have been silent for a long time. They only delay the shards that they are known to hold. */
+  /**
+   * These hosts have been silent for a long time. They delay the removal only of shards that they are known to have.
+   */
   readonly lost: ReadonlySet<HostId>;
-  /** Some other host has not listed its data. */
+  /** True if a host that is neither gone nor lost has not listed its stored replicas. No record is removed then. */
   readonly isAnyAwaited: boolean;
 }
 

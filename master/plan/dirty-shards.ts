@@ -1,7 +1,8 @@
 /**
- * Tracks which shards the planner must check again. Nearly all shards match their spec, and stay so until an input
- * changes: their record, a report about a replica, or a host that holds one. The live loop checks the changed shards,
- * those that still needed work in the last plan, and some of the others in rotation. A new leader checks all.
+ * Tracks which shards the planner must check again. Nearly all shards match their spec, and keep matching it until one
+ * of their inputs changes: the shard record, a report about a replica, or the state of a host that has a replica. So
+ * each pass checks only the changed shards, the shards that still needed an action in the last plan, and some of the
+ * others in rotation. A new leading master checks all shards.
  *
  * Invariant: a shard is skipped only if plan() has found it idle or merely waiting since the last change of its inputs.
  */
@@ -12,11 +13,14 @@ import type { Plan, PlanView } from "./types.js";
 
 /** Number of shards per cycle that are checked in rotation, in case a change was missed. */
 const SWEEP = 200;
-/** The list of changed shards holds at most `FEW` shards, or 1/`PART` of all shards if that is more. */
+/**
+ * The list of shards to check has at most `FEW` entries, or 1/`PART` of all shards if that is more. Beyond that, all
+ * shards are checked.
+ */
 const FEW = 4_096;
 const PART = 32;
 
-/** The properties of a host on which its shards depend. */
+/** The properties of a host that affect its shards. When one of them changes, those shards are checked again. */
 interface HostSight {
   readonly record: HostRecord | undefined;
   readonly state: HostState | undefined;
@@ -29,21 +33,21 @@ interface HostSight {
 
 export class DirtyShards {
   #db: MasterView | undefined;
-  /** All shards must be checked, and no list is kept. */
+  /** True if all shards must be checked. No list of changed shards is kept then. */
   #all = true;
   readonly #hosts = new Map<HostId, HostSight>();
   readonly #open = new Set<ShardId>();
   readonly #sweep: number;
   #swept: ShardId = 0;
-  /** The value for PlanView.waiting. */
+  /** The shards that only wait, from the last plan. Pass it to the planner as `PlanView.waiting`. */
   waiting: Plan["waiting"];
 
-  /** `sweep`: number of shards per call that are checked in rotation. Tests use 0 to find changes that are missed. */
+  /** `sweep` is the number of shards per call that are checked in rotation. Tests use 0 to expose missed changes. */
   constructor(sweep = SWEEP) {
     this.#sweep = sweep;
   }
 
-  /** Must be called at the end of a leadership, so that the next one checks all shards. */
+  /** Must be called when this master stops leading, so that it checks all shards when it leads again. */
   clear(): void {
     this.#db = undefined;
     this.waiting = undefined;
@@ -52,7 +56,10 @@ export class DirtyShards {
     this.#open.clear();
   }
 
-  /** Returns the value for PlanView.look. `changed`: shards whose reports have changed since the last call. */
+  /**
+   * Returns the value for `PlanView.shardsToCheck`, or undefined if all shards must be checked. `changed` contains the
+   * shards whose reports have changed since the last call.
+   */
   shardsToCheck(view: PlanView, changed: ReadonlySet<ShardId>): readonly ShardId[] | undefined {
     const { db } = view;
     const before = this.#db;
@@ -71,7 +78,9 @@ export class DirtyShards {
     return [...this.#open].sort(compareInTable);
   }
 
-  /** Must be called with the plan that was made for the returned shards, to learn which of them still need work. */
+  /**
+   * Records which shards must be checked again. Call it with the plan that was made for the result of `shardsToCheck`.
+   */
   settle({ open, waiting }: Plan): void {
     if (open === undefined || this.#db === undefined) return;
     this.#open.clear();
@@ -107,7 +116,7 @@ export class DirtyShards {
   }
 }
 
-/** A long list costs more than a quick check of all shards. */
+/** True if so many shards have changed that keeping a list of them costs more than a quick check of all shards. */
 function isMany(count: number, { shards }: MasterView): boolean {
   return count > Math.max(FEW, shards.size / PART);
 }
@@ -120,7 +129,10 @@ function isSame(a: HostSight, b: HostSight): boolean {
   );
 }
 
-/** A shard that matches its spec assigns no replica and no leader, so changes among these states do not affect it. */
+/**
+ * True if a host in this state runs its replicas as usual. Such states differ only in whether the host may get new
+ * replicas and leaders, so a change between them does not affect a shard that matches its spec.
+ */
 function isServing(state: HostState | undefined): boolean {
   return state !== undefined && HOST_STATES[state].isServing;
 }

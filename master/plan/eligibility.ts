@@ -1,7 +1,7 @@
 /**
  * Decides whether a member may become the leader of its shard. The answer depends on the purpose of the transfer: an
- * optional transfer needs a flawless target, while a leader that must leave accepts almost any. The shard's placement rule
- * for leaders is checked separately, by `isPreferredLeader`.
+ * optional transfer needs a perfectly healthy target, while a leader that must step down accepts almost any target. The
+ * shard's placement rule for leaders is checked separately, by `isPreferredLeader`.
  *
  * docs/internals/masters.md shows the same table, and a test compares the two.
  */
@@ -14,21 +14,27 @@ import { fits } from "./placement/placement-rules.js";
 import type { ShardFacts } from "./shard-facts.js";
 
 export type LeaderPurpose =
-  /** Follows the shard's rule for leaders, or evens out leaders or load. */
+  /** Balancing wants to follow the shard's placement rule for leaders, or to even out leaders or load. */
   | "balance"
   /** The current leader has to give up the leadership, for example because its host is drained. */
   | "evacuate"
-  /** An operator or the planner module has named the member. */
+  /** An operator, or the operator's custom planner module, has asked for this member. */
   | "admin"
-  /** The current leader gets no requests over NATS (repair/cut-off-leaders.ts). */
+  /** The current leader's host does not receive the masters' requests over NATS (repair/cut-off-leaders.ts). */
   | "cutOff";
 
-/** "second" and "last" allow the transfer, but only if there is no better member. */
+/**
+ * Whether a member may become the leader. "second" and "last" make it a second or last choice: they allow the transfer,
+ * but only if there is no better member.
+ */
 export type Eligibility = "yes" | "second" | "last" | "no";
 
 type Row = Readonly<Record<LeaderPurpose, Eligibility>>;
 
-/** If several rows forbid a transfer, the first one is reported to the operator. */
+/**
+ * For each concern and purpose, whether a member with that concern may become the leader. If several rows forbid a
+ * transfer, the first of them is reported to the operator.
+ */
 // biome-ignore format: the columns are aligned
 export const LEADER_ELIGIBILITY = {
   notLive:        { balance: "no",  evacuate: "no",     admin: "no",  cutOff: "no" },
@@ -48,17 +54,20 @@ export const LEADER_ELIGIBILITY = {
   hostNew:        { balance: "no",  evacuate: "yes",    admin: "yes", cutOff: "yes" },
 } as const satisfies Record<string, Row>;
 
-/** A fact about a member or its host that may speak against its leadership. */
+/** A fact about a member or its host that may make the member unsuitable as a leader. */
 export type LeaderConcern = keyof typeof LEADER_ELIGIBILITY;
 
 const CONCERNS = Object.keys(LEADER_ELIGIBILITY) as readonly LeaderConcern[];
-/** The least `leaderHandicap` of a member that is a last choice. */
+/** A member is a last choice for the leadership if its `leaderHandicap` is at least this. */
 export const LAST_CHOICE = 2;
 
 type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unchecked" | "progress">;
 type CandidateShard = Pick<ShardFacts, "leader">;
 
-/** The first concern about the host that forbids the transfer. Balancing asks this before it looks at any shard. */
+/**
+ * Returns the first concern that forbids transferring any leadership to this host, or undefined if there is none.
+ * Balancing calls this before it checks individual shards.
+ */
 export function hostObstacle(ctx: PlanContext, hostId: HostId, purpose: LeaderPurpose): LeaderConcern | undefined {
   return CONCERNS.find(
     (concern) => LEADER_ELIGIBILITY[concern][purpose] === "no" && appliesToHost(ctx, concern, hostId),
@@ -77,7 +86,10 @@ export function leaderObstacle(
   );
 }
 
-/** Ranks the members that may lead, from 0 (no concern) to 3 (both a second and a last choice). */
+/**
+ * Ranks a member that may lead; lower is better. The result is 0 without any concern, 1 for a second choice, 2 for a
+ * last choice, and 3 for both.
+ */
 export function leaderHandicap(
   ctx: PlanContext,
   shard: CandidateShard,
@@ -89,7 +101,7 @@ export function leaderHandicap(
   return (is("last") ? LAST_CHOICE : 0) + (is("second") ? 1 : 0);
 }
 
-/** True if the host may be given replicas and leaders that it does not have to take. */
+/** True if the host is healthy and in service, so that optional moves may give it replicas and leaders. */
 export function isInUse(ctx: PlanContext, hostId: HostId): boolean {
   if (ctx.view.db.hosts.get(hostId)?.admitted !== true || ctx.host(hostId)?.state === "Isolated") return false;
   return !isTooOld(ctx.view, hostId) && ctx.steadyDataSet(hostId) !== undefined && !ctx.isAvoided(hostId);
@@ -104,8 +116,9 @@ export function isPreferredLeader(ctx: PlanContext, spec: ShardSpec, hostId: Hos
 }
 
 /**
- * A cold process leads slowly, so a host that joins warm ones warms up first. After an orderly restart it does not: in a
- * rolling restart, the last warm host would have to lead everything.
+ * True if the host should warm up before it gets leaders. A newly started (cold) process is a slow leader, so it waits
+ * if other hosts are warm. A host that was restarted cleanly does not wait, because in a rolling restart the last warm
+ * host would otherwise have to lead everything.
  */
 function isNew(ctx: PlanContext, hostId: HostId): boolean {
   const { returnedMs, crashedMs } = ctx.host(hostId) ?? {};
@@ -114,7 +127,8 @@ function isNew(ctx: PlanContext, hostId: HostId): boolean {
 }
 
 function applies(ctx: PlanContext, concern: LeaderConcern, { leader }: CandidateShard, member: Candidate): boolean {
-  // Only a leader's report can show that a member is live. Without one, a member that runs is the best there is.
+  // Only a leader's report can show that a member is live. Without such a report, the best evidence is that the
+  // member's own host reports it as running.
   const isUnconfirmed = !member.live && leader === undefined && member.condition === "unconfirmed";
   switch (concern) {
     case "notLive":

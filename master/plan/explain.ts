@@ -11,7 +11,7 @@ import { passShard } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
 import { waitsText } from "./wait-text.js";
 
-/** Hosts that should not lead because they are slow, with the reason. */
+/** Returns the hosts that should not lead because they are slow, each with the reason. */
 export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new PlanContext(view, view.detector.effectiveMs, 0).slow.hosts;
 }

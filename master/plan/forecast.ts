@@ -24,7 +24,7 @@ interface Found {
   readonly blocked: Reason[];
   /** Members that can leave as soon as an obstacle is gone, with that obstacle. */
   readonly delayed: Reason[];
-  /** Shards whose spread would become worse. */
+  /** Shards whose members would be spread worse over machines, zones and regions. */
   readonly crowded: ShardId[];
   /** The replicas that each host would receive, and the sum of their reported sizes. */
   readonly arrivals: Map<HostId, { readonly replicas: number; readonly bytes: number }>;
@@ -57,7 +57,7 @@ export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly 
       found.blocked.push({ shardId, text: why });
       continue;
     }
-    // Even if the obstacle is temporary, the member needs a place.
+    // Check that the member can be placed even if the shard's obstacle is temporary.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
     const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : stayingHosts(facts);
     const isPlaced = placeAll({ ctx, held, voting, found }, moving);
@@ -77,7 +77,10 @@ function membersOn(ctx: PlanContext, shard: ShardRecord, hosts: ReadonlySet<Host
   return on ? shardFacts(ctx, shard, m).members.filter((member) => hosts.has(member.hostId)) : [];
 }
 
-/** A temporary state: an election, or a new membership that is not confirmed yet. */
+/**
+ * Returns why the shard cannot change yet, if the cause is temporary: an election, or a new membership that is not
+ * confirmed yet.
+ */
 function whyLater(facts: ShardFacts): string | undefined {
   if (facts.leader !== undefined || facts.inconsistent !== "" || facts.verdict.quorum !== "confirmed") return undefined;
   return "no leader is known at the moment";
@@ -98,7 +101,7 @@ interface Placing {
   readonly found: Found;
 }
 
-/** Chooses places for all moving members. Returns true if each one has a place now. */
+/** Chooses a new host for each moving member. Returns true if a host is available for all of them now. */
 function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving[]): boolean {
   const { shardId, spec } = held.shard;
   const taken = hostsHolding(ctx, held);
@@ -134,13 +137,13 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
 
 export interface ChangeForecast {
   readonly lines: readonly string[];
-  /** Why the new spec could not be reached; empty = it can. */
+  /** Why the new spec cannot be fulfilled; empty if it can. */
   readonly against: string;
 }
 
 const ORDERED = { avoid: "", limited: false, mark: "order" } as const;
 
-/** Predicts which members would be added, moved and removed by another spec. */
+/** Predicts which members would be added, moved and removed if the shard were given this spec. */
 export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): ChangeForecast {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const { shardId, confirmed } = shard;
@@ -163,7 +166,7 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
       const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
       const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
       if (!("place" in placement)) {
-        // A group may be defined before hosts with its labels join.
+        // A `replica:` group in the placement rules may be defined before hosts with its labels join.
         const temporary = placement.temporary || (slot?.filters.length ?? 0) > 0;
         tellUnplaced({ lines, against }, `${wanted - n} of role ${role} cannot be placed`, { ...placement, temporary });
         break;
@@ -196,7 +199,7 @@ interface Changing {
   readonly staying: HostId[];
 }
 
-/** Moves of the voters whose hosts the new rules do not allow. */
+/** Predicts the moves of the voters whose hosts the new placement rules do not allow. */
 function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
   const findings: Findings = { lines: [], against: [] };
   for (const { replicaId, hostId } of facts.voters) {
@@ -223,7 +226,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
   return findings;
 }
 
-/** Shards that would lose their quorum while these hosts are down. Shards without a quorum now are not included. */
+/** Returns the shards that would lose their quorum while these hosts are down, except those that have none now. */
 export function* forecastAbsence(view: PlanView, nowMs: number, hostIds: readonly HostId[]): Sliced<readonly Reason[]> {
   const ctx = new PlanContext(view, nowMs, 0);
   const away = new Set(hostIds);

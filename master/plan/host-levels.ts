@@ -1,11 +1,12 @@
 /**
- * Derives from the versions of the hosts how high the feature level may rise. From HOSTS_LEVEL_MIN on, the hosts must
- * support a level too: a host of version 0.2 skips entries of object shards that it does not know, and could then lead
- * with a stale state.
+ * Derives from the versions of the hosts how high the feature level may rise. From HOSTS_LEVEL_MIN on, a level must be
+ * supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries of object shards
+ * that it does not understand, and could then become the leader with a stale state.
  *
- * Invariants: the level does not rise above what a host supports that has a member or may get one. A silent host with
- * members counts as old, because it may return with any version. A host below the current level, or outside the upgrade
- * window, gets no replicas. Its reports are still accepted, so that it is not mistaken for a dead host.
+ * Invariants: the level never rises above the level of any host that has a member or may get one. A silent host with
+ * members counts as old, because it may return with any version. A host gets no replicas if it is below the current
+ * level, or too old to work with this version (outside the upgrade window). Its reports are still accepted, so that it
+ * is not mistaken for a dead host.
  */
 import {
   FEATURE_LEVEL,
@@ -19,7 +20,7 @@ import type { PlanView } from "./types.js";
 
 export type LevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
-/** The levels below HOSTS_LEVEL_MIN concern only masters. */
+/** The highest feature level that concerns only the masters, and that therefore works with hosts of any version. */
 const ANY_HOST = HOSTS_LEVEL_MIN - 1;
 const NAMED_MAX = 5;
 
@@ -44,8 +45,8 @@ export function isTooOld({ db, reports }: LevelView, hostId: HostId): boolean {
 }
 
 /**
- * Says that the host is too old or keeps the level from rising, and what to do about it. Otherwise returns an empty
- * string.
+ * Returns a note for operators if the host is too old or keeps the feature level from rising, including what to do
+ * about it. Otherwise returns an empty string.
  */
 export function levelNote(view: LevelView, hostId: HostId): string {
   const { db, reports } = view;

@@ -25,7 +25,9 @@ export function registrations(ctx: PlanContext): PlannedAction[] {
   return actions;
 }
 
-/** Removes an expired maintenance from the record, so that its end is visible everywhere. */
+/**
+ * Plans the commands that clear expired maintenances from the host records, so that their end is visible everywhere.
+ */
 function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
   const { db, wallClockMs: atMs } = ctx.view;
   const actions: PlannedAction[] = [];
@@ -38,7 +40,7 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
   return actions;
 }
 
-/** Hosts that are acknowledged as lost and that report again. They count in outages again. */
+/** Plans the command that clears the "lost" flag of hosts that report again, so that they count in outages again. */
 function returns(ctx: PlanContext): PlannedAction[] {
   const { db, wallClockMs: atMs } = ctx.view;
   const hostIds: HostId[] = [];

@@ -2,10 +2,10 @@
  * Actions that need no operation, because they change no membership and can be repeated at any time: restarting
  * replicas where their data is, and stopping and removing zombies (replicas that are not members).
  *
- * A restart is always safe (same id, same data set, same host), so it is allowed during a large outage, too. A zombie
- * is touched only if the shard's leader confirms, at an index not below the zombie's own, that it is not a member,
- * because the masters' own record may be behind. It is stopped immediately, and its data is removed after
- * `zombieHoldMs`.
+ * A restart is always safe (same id, same data set, same host), so it is allowed during a large outage, too. The
+ * masters' own record of the members may be outdated. So a replica is treated as a zombie only if the shard's leader
+ * confirms that it is not a member, with a membership that is at least as new as the replica's own. A zombie is stopped
+ * immediately, and its data is removed after `zombieHoldMs`.
  */
 import type { HostAction } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -69,8 +69,9 @@ export interface HousekeepingRequest {
 }
 
 /**
- * Builds a request that belongs to no operation. Nothing else counts its attempts, so the request id contains the
- * number of the attempt. A new attempt begins every `retryMs` × 8, and at each start of the host.
+ * Builds a request to a host that is not part of an operation. No operation counts its attempts, so the attempt number
+ * is derived from the elapsed time and put into the request id. A new attempt begins every `retryMs` × 8, and each time
+ * the host starts.
  */
 export function buildRetriedRequest(
   { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequest,
@@ -80,8 +81,8 @@ export function buildRetriedRequest(
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
-  // A host executes each request id only once. The term distinguishes this master's attempts from another master's, and
-  // the time distinguishes this request from an earlier one with the same purpose.
+  // A host executes each request id only once. So the id includes the term, to differ from another master's attempts,
+  // and the start time, to differ from an earlier request with the same purpose.
   const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
   return requestTo(ctx, { hostId, shardId: shard.shardId, operationId: 0, requestId, action, reason: text });
 }
@@ -119,13 +120,16 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
   return { actions, doing, waiting };
 }
 
-/** True if the data of a former member has been kept for long enough. Must be called in every pass. */
+/**
+ * True if the data of a former member has been kept for `zombieHoldMs`, and may be removed. Must be called in every
+ * pass, or its timer starts again.
+ */
 function isHoldOver(ctx: PlanContext, shard: ShardRecord, { hostId, replicaId }: ReplicaObservation): boolean {
   const { db, config, wallClockMs } = ctx.view;
   const { zombieHoldMs } = config.timing;
   if (ctx.memory.member(shard.shardId, replicaId).hasLasted(`zombieOn:${hostId}`, zombieHoldMs)) return true;
-  // A failing host never reports without a break for that long, and would load the replica again at each start. So for
-  // such a host, the time is measured from the shard's last operation.
+  // A failing host never reports for that long without a break, so the timer above would never expire, and the host
+  // would load the replica again at each start. For such a host, measure the time from the shard's last operation.
   if (ctx.host(hostId)?.fails !== true || shard.operationId !== 0) return false;
   const last = db.history.findLast(({ shardId }) => shardId === shard.shardId);
   return last === undefined || wallClockMs - last.updatedAtMs >= zombieHoldMs;
@@ -149,7 +153,7 @@ function whyNotZombie(
   seen: ReplicaObservation,
   leader: LeaderClaim | undefined,
 ): ZombieDoubt | undefined {
-  // Shard 0 alone decides that a shard is deleted.
+  // The replicas of a deleted shard need no confirmation from a leader, because only shard 0 decides about deletion.
   if (shard.tombstone) return undefined;
   const m = shard.confirmed;
   if (m === undefined) return "unconfirmed";

@@ -57,7 +57,7 @@ import { shortageText } from "./wait-text.js";
 export { waitsText } from "./wait-text.js";
 export type { Wait } from "./waits.js";
 
-/** Places for the initial voters of a new shard, or the reason why there are not enough hosts. */
+/** Chooses the hosts for the initial voters of a new shard, or returns the reason why there are not enough hosts. */
 export function placeNewShard(
   view: PlanView,
   spec: ShardSpec,

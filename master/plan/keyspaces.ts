@@ -1,6 +1,6 @@
 /**
- * Creates the shards that keyspaces lack. Each command names its slot range, so repeating it creates no duplicate, and
- * a keyspace becomes complete even if its creation is interrupted.
+ * Creates the shards that keyspaces lack. Each command names its slot range, so repeating the command creates no
+ * duplicate. A keyspace therefore becomes complete even if its creation is interrupted.
  */
 import type { Sliced } from "../../shared/scheduling/sliced.js";
 import type { PlanContext } from "./context.js";
@@ -9,7 +9,7 @@ import { commit } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 import type { Wait } from "./waits.js";
 
-/** Number of shards that one pass creates. The next pass follows immediately. */
+/** The maximum number of shards that one planning pass creates. The next pass follows immediately. */
 const AT_ONCE = 64;
 
 interface Missing {

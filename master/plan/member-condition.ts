@@ -2,34 +2,34 @@
 import type { ApplyTrouble } from "../../shared/types/control.js";
 
 export type MemberCondition =
-  /** The member runs, and its leader hears from it. */
+  /** The member runs, and the shard's leader hears from it. */
   | "running"
-  /** Its host reports it as running, but no leader confirms it. */
+  /** The member's host reports it as running, but no leader confirms that. */
   | "unconfirmed"
-  /** Its host is alive and has its data, but the replica does not run. */
+  /** The member's host is alive and has its data, but the replica does not run. */
   | "stopped"
-  /** Its host is alive and has no data of it. */
+  /** The member's host is alive, but does not have the member's data. */
   | "absent"
-  /** The data set of its host was replaced. */
+  /** The member's host has a new data set, so the member's data is gone. */
   | "wiped"
-  /** The directory of its host is an old copy, or is used twice. */
+  /** The data directory of the member's host is an old copy, or is used by two processes. */
   | "refused"
-  /** Its host reports a fault that keeps it from running. */
+  /** The member's host reports a fault that keeps the replica from running. */
   | "faulty"
-  /** Its host is silent, but not long enough for the member to be lost. */
+  /** The member's host is silent, but not for long enough that the member counts as lost. */
   | "silent"
-  /** Its host is Down, and the shard's leader does not hear from the member either. */
+  /** The member's host is Down, and the shard's leader does not hear from the member either. */
   | "down"
-  /** An operator removed its host. */
+  /** An operator has removed the member's host. */
   | "removed"
-  /** Its host is silent and in maintenance. */
+  /** The member's host is silent and in maintenance. */
   | "maintenance"
-  /** Its state differs from the majority's (see quarantine.ts). */
+  /** The member's state differs from the majority's (see quarantine.ts). */
   | "diverged";
 
 /**
- * True if the member currently applies or serves nothing. False for a slow member, and for a damaged one that still
- * serves.
+ * True if the member currently applies no entries or serves no requests. False for a member that is merely slow, and
+ * for a member with damaged data that still serves.
  */
 export function makesNoProgress({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
   return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;

@@ -6,9 +6,9 @@
  * repair: only members that will certainly not come back with their data are replaced. Most members with a problem are
  * neither live nor lost, and the planner waits.
  *
- * The functions named `track…` run timers (memory.ts). A timer starts again after a check that does not call its function,
- * so the conditions around these calls are part of the rules. This code runs for every member of every unhealthy shard,
- * which is why the steps fill in one object instead of each returning their own.
+ * The functions named `track…` run timers (memory.ts). A timer is reset by any check of the shard that does not call
+ * its function, so the conditions around these calls are part of the rules. This code runs for every member of every
+ * unhealthy shard, so the steps fill in one shared object instead of each allocating a result.
  */
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -28,13 +28,13 @@ import {
 
 /** Why a member must leave its shard. The first reason that applies counts. */
 export type Eviction =
-  /** Its host keeps crashing, freezing or losing its links. */
+  /** The member's host keeps crashing, freezing or losing its links. */
   | "hostFailing"
-  /** It has been behind its leader for a long time, and does not catch up. */
+  /** The member has been behind its leader for a long time, and does not catch up. */
   | "lagging"
-  /** It has had its `trouble` for too long. */
+  /** The member has had a problem with applying entries (its `trouble`) for too long. */
   | "applyOverdue"
-  /** Its host is draining or removed. */
+  /** The member's host is draining or removed. */
   | "hostDraining";
 
 export interface MemberFacts {
@@ -42,9 +42,12 @@ export interface MemberFacts {
   readonly hostId: HostId;
   readonly role: Role;
   readonly condition: MemberCondition;
-  /** It runs, the leader hears from it, and it is caught up: it counts towards a quorum (M1). */
+  /**
+   * True if the member runs, its leader hears from it, and it is caught up. Only live members count towards a quorum
+   * (simulator invariant M1).
+   */
   readonly live: boolean;
-  /** A new member that has received its snapshot. It is not live until its state machine has restored it. */
+  /** True for a new member that has received its snapshot, but is not live yet because it is still restoring it. */
   readonly restoring: boolean;
   /** The member will not come back with its data. */
   readonly lost: boolean;
@@ -54,18 +57,21 @@ export interface MemberFacts {
   readonly progress?: ProgressRecord | undefined;
   readonly progressProblem?: ProgressProblem | undefined;
   readonly match: number;
-  /** As of its last report. Healthy replicas report their position only now and then. */
+  /** The applied index in the member's last report. It may be outdated, because healthy replicas rarely report it. */
   readonly applied: number;
-  /** Set while it runs and does not keep up with the shard (repair/stalled.ts). */
+  /** Set while the member runs, but does not apply entries in time or has damaged data (repair/stalled.ts). */
   readonly trouble: ApplyTrouble | undefined;
-  /** Its data waits for the check after a crash, so it refuses the leadership while a checked voter can lead. */
+  /**
+   * True while the member's data awaits its integrity check after a crash. Until then the member refuses the
+   * leadership, as long as a voter with checked data can lead.
+   */
   readonly unchecked?: boolean | undefined;
   readonly fault: string;
-  /** Why it makes no progress: its host is isolated, or the reason that the replica reports. */
+  /** Why the member makes no progress: its host is isolated, or a reason that the replica itself reports. */
   readonly waiting: string;
 }
 
-/** What all members of a shard have in common. */
+/** The inputs that are the same for all members of a shard. */
 export interface ShardScope {
   readonly ctx: PlanContext;
   readonly shard: ShardRecord;
@@ -80,9 +86,9 @@ interface MemberEvidence {
   readonly isLeader: boolean;
   /** The open operation is adding this member. */
   readonly isNew: boolean;
-  /** From the last report of the member's own host. */
+  /** The member's state, from the last report of its own host. */
   readonly info: ClusterInfo | undefined;
-  /** From the last report of the leader's host. */
+  /** The member's replication progress, from the last report of the leader's host. */
   readonly seenByLeader: MemberProgress | undefined;
 }
 
@@ -106,24 +112,33 @@ export function memberFacts(scope: ShardScope, replicaId: ReplicaId, hostId: Hos
   return facts;
 }
 
-/** True if the member has a `trouble`, or must leave because of its own health or its host's. */
+/** True if the member has a problem with applying entries, or must leave because it or its host is unhealthy. */
 export function isUnhealthy({ trouble, eviction }: MemberFacts): boolean {
   return trouble !== undefined || (eviction !== undefined && eviction !== "hostDraining");
 }
 
-/** True if the member must leave because the shard cannot rely on its vote. One with a `trouble` still votes. */
+/**
+ * True if the member must leave because the shard cannot rely on its vote. This is false for a member that only has a
+ * problem with applying entries, because that member still votes.
+ */
 export function isUnreliable({ eviction }: MemberFacts): boolean {
   return eviction === "hostFailing" || eviction === "lagging";
 }
 
-/** True if the member could never help a quorum again. One on a silent host could, if that host returns. */
+/**
+ * True if the member's data is permanently unusable, so that it can never help to form a quorum again. This is false
+ * for a member on a silent host, because that host may return.
+ */
 export function hasLostData({ lost, condition }: MemberFacts): boolean {
   return (
     lost && (condition === "wiped" || condition === "absent" || condition === "faulty" || condition === "diverged")
   );
 }
 
-/** True if the member may be removed before it has a replacement. A damaged one votes, so ask the quorum guard, too. */
+/**
+ * True if the member may be removed before it has a replacement. A member with damaged data still votes, so the caller
+ * must also check the quorum with `guardStep`.
+ */
 export function isExpendable(member: MemberFacts): boolean {
   if (hasLostData(member)) return true;
   return member.eviction !== undefined && member.trouble?.kind === "damaged" && makesNoProgress(member);
@@ -131,7 +146,7 @@ export function isExpendable(member: MemberFacts): boolean {
 
 // Step 1: the condition
 
-/** The fields that later steps decide get their neutral values. */
+/** Creates the member's facts with its condition. The fields that later steps decide get their neutral values. */
 function describeCondition(scope: ShardScope, evidence: MemberEvidence, role: Role): DraftFacts {
   const { replicaId, hostId, isLeader, info, seenByLeader } = evidence;
   const condition = conditionOf(scope, evidence);
@@ -198,7 +213,11 @@ function isWiped({ ctx, shard }: ShardScope, { replicaId, hostId }: MemberEviden
   return startedOn !== undefined && registered !== undefined && startedOn !== registered;
 }
 
-/** A replica that cannot ask the other voters, as during an upgrade, is compared with its leader's report. */
+/**
+ * Returns the replica's problem with applying entries. A replica reports "stuck" if it does not know whether other
+ * voters have applied the entry, for example because it cannot ask them during an upgrade. If the leader's report shows
+ * that the leader has applied the entry, the replica is at fault, and counts as "stalled".
+ */
 function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefined): ApplyTrouble | undefined {
   const trouble = info?.trouble;
   const isOvertaken = trouble?.kind === "stuck" && leader !== undefined && leader.info.applied >= trouble.lastIndex;
@@ -227,12 +246,16 @@ function isCaughtUp(
   isNonVoter: boolean,
 ): boolean {
   if (leader === undefined || seenByLeader === undefined || seenByLeader.match === 0) return false;
-  // A few large entries take long on a slow link. A member that was promoted before it has them would delay commits.
+  // A new member can be only a few entries behind and still need a long time, if they are large and its link is slow.
+  // Promoting it before it has them would delay commits.
   if (isNew && isNonVoter && seenByLeader.behindMs !== undefined) return false;
   return seenByLeader.match + ctx.view.config.catchUpEntries >= leader.info.commit;
 }
 
-/** True if an established member runs, but is behind its leader without a `trouble` that would explain it. */
+/**
+ * True if a member that is not being added runs but is behind its leader, and reports no problem with applying entries
+ * that would explain it.
+ */
 function isLagging({ isNew, seenByLeader }: MemberEvidence, { condition, trouble, live }: MemberFacts): boolean {
   return isRunning(condition) && !isNew && trouble === undefined && (!live || seenByLeader?.behindMs !== undefined);
 }
@@ -261,7 +284,8 @@ function trackCatchUp(
 
 function findEviction(scope: ShardScope, evidence: MemberEvidence, facts: MemberFacts): Eviction | undefined {
   const { ctx } = scope;
-  // These two timers run even while an earlier reason applies, so that they do not start again when that reason ends.
+  // Update these two timers even if an earlier eviction reason applies, so that they do not start again when that
+  // reason ends.
   const isOverdue = facts.trouble !== undefined && trackApplyTrouble(scope, evidence, facts.trouble);
   const isStranded = facts.condition === "silent" && trackStranded(ctx, evidence);
   if (ctx.host(facts.hostId)?.fails === true) return "hostFailing";
@@ -272,11 +296,12 @@ function findEviction(scope: ShardScope, evidence: MemberEvidence, facts: Member
 }
 
 /**
- * True if the member has long failed to reach the entries that its leader had committed, and no snapshot brings it there
- * in good time. Its host is then marked as unhealthy. The new member of an operation is judged in repair/bad-target.ts.
+ * True if the member must be replaced because it lags: it has long failed to reach the entries that its leader had
+ * committed, and no snapshot will get it there soon enough. Its host is then marked as unhealthy. A member that an
+ * operation is adding is judged in repair/bad-target.ts instead.
  *
- * The result stays true while the shard has an operation. Otherwise a member that catches up for a moment would cancel its
- * own replacement, and the next one would begin from the start.
+ * The result stays true while the shard has an operation. Otherwise a member that catches up for a moment would cancel
+ * its own replacement, and the next replacement would begin from the start.
  */
 function trackLag(
   { ctx, shard }: ShardScope,
@@ -295,9 +320,10 @@ function trackLag(
 }
 
 /**
- * True if the leader has long been unable to reach its member on a host that runs without NATS. Such a host is never Down,
- * and cannot be told to start the replica, so nothing else would repair the shard. A host that is starting also answers on
- * its API port before it reports, which is why the condition must last.
+ * True if the member is stranded: its host runs without a connection to NATS, and the leader has long been unable to
+ * reach the member. Such a host never counts as Down, and cannot be told to start the replica, so no other rule would
+ * repair the shard. The condition must last for `downMs`, because a starting host also answers on its API port before
+ * it reports.
  */
 function trackStranded(ctx: PlanContext, { hostId, seenByLeader }: MemberEvidence): boolean {
   if (ctx.host(hostId)?.apiProbe?.kind !== "answered" || ctx.view.detector.failingAlike !== undefined) return false;
@@ -305,7 +331,7 @@ function trackStranded(ctx: PlanContext, { hostId, seenByLeader }: MemberEvidenc
   return ctx.memory.host(hostId).hasLasted("answersWithoutBus", downMs) && (seenByLeader?.silentMs ?? 0) >= downMs;
 }
 
-/** True if the replica must leave because of its trouble, usually after `downAfter`. */
+/** True if the replica must be replaced because of its problem with applying entries, usually after `downAfter`. */
 function trackApplyTrouble(
   { ctx, leader }: ShardScope,
   { hostId, info }: MemberEvidence,
@@ -313,13 +339,14 @@ function trackApplyTrouble(
 ): boolean {
   if (info === undefined) return false;
   const { kind, servesOn } = trouble;
-  // Damage does not go away, so there is no grace period. But a damaged leader that still serves cannot send a snapshot,
-  // so all members stay.
+  // Damaged data does not heal, so there is no grace period. But a damaged leader that still serves cannot send a
+  // snapshot to a replacement, so in that case all members stay.
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
   const timers = ctx.memory.member(info.shardId, info.replicaId);
-  // Only a leader's report may show that a stuck replica is at fault, and each membership change leaves a pass without one.
+  // Keep the timer running while there is no leader's report. Only that report may show that a stuck replica is at
+  // fault, and each membership change causes a pass without it.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
-  // If the work of leading makes a leader slow, the next leader would be just as slow.
+  // Do not replace a slow leader: if the load of leading makes it slow, the next leader would be just as slow.
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
   // Under overload some replica is always the slowest, and copying the shard would only add to the load.
   if (kind === "slow" && !timers.wasRunning("overdue") && isUnderOverload(ctx, hostId, leader)) return false;

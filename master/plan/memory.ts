@@ -2,9 +2,9 @@
  * What the planner remembers between passes: one typed record for the cluster, and one for each host, shard and member
  * that has something to remember. A new leading master starts without any record.
  *
- * A timer measures how long a condition has been true. It runs for as long as every check of its owner finds the
- * condition again, so skipping a shard does not reset it.
- * A cooldown records when something last happened, and expires by itself.
+ * A timer measures for how long a condition has been true. It keeps running as long as every check of its owner (the
+ * cluster, host, shard or member) finds the condition again. A pass that skips a shard does not reset the shard's
+ * timers. A cooldown records when something last happened, and expires by itself.
  *
  * Invariant: a pass never changes the memory that it was given, so views and forecasts can run the same rules.
  */
@@ -12,7 +12,7 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { ResourceName } from "./placement/resources.js";
 import { NO_WAITS, type Wait } from "./waits.js";
 
-/** Why the leadership moves before a step. */
+/** Why the planner transfers a shard's leadership before it takes the next step. */
 export type TransferPurpose = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
 type ClusterTimer = "calm" | "loadUneven";
@@ -33,7 +33,10 @@ type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";
 type ShardTimer = OperationTimer | SplitTimer | "queued" | "retryDelay" | "moduleRetryDelay" | "withoutData";
 type ShardCooldown = "leaderChosen";
 
-/** A copied directory can leave data of one replica on several hosts, and each has its own hold time. */
+/**
+ * Measures how long a host has kept the data of a former member. There is one timer per host, because a copied data
+ * directory can leave the data of one replica on several hosts.
+ */
 type ZombieTimer = `zombieOn:${HostId}`;
 type MemberTimer =
   | "absent"
@@ -47,7 +50,7 @@ type MemberTimer =
   | ZombieTimer;
 type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";
 
-/** The planner module has moved a shard's replica, or its leadership, away from a host. */
+/** What the operator's custom planner module has moved away from a host: a shard's replica, or its leadership. */
 type DepartureCooldown = "replica" | "leader";
 
 /** Identifies one occurrence of a condition, such as a Raft term. A timer starts again when its epoch changes. */
@@ -58,27 +61,35 @@ interface Timestamp {
   readonly epoch: Epoch;
 }
 
-/** How a member that is not caught up advances. Only `trackProgress` in repair/progress.ts creates these records. */
+/**
+ * The catch-up progress of a member that is behind. Only `trackProgress` in repair/progress.ts creates these records.
+ */
 export interface ProgressRecord {
-  /** The measurement starts again when one of these two changes. */
+  /** The measurement starts again when the leader's term changes, or when the operation is paused or resumed. */
   readonly term: number;
   readonly isSuspended: boolean;
   readonly updatedMs: number;
-  /** The step of the operation that adds the member; 0 for other members. */
+  /** The current step of the operation that adds the member; 0 for a member that is not being added. */
   readonly step: number;
-  /** The last reported position, and when it last changed in either direction. */
+  /** The last reported position (match index and snapshot bytes sent), and when it last changed in either direction. */
   readonly match: number;
   readonly sentBytes: number;
   readonly movedMs: number;
-  /** False while the member keeps up, or while so many hosts fail that no single member is at fault. */
+  /**
+   * True if the member's progress is judged. False while the member keeps up, or while so many hosts fail that no
+   * single member is at fault.
+   */
   readonly isMeasured: boolean;
-  /** The best position so far, and when it last improved. A snapshot that is sent again does not improve it. */
+  /**
+   * The best position so far (most snapshot bytes sent, fewest entries behind), and when it last improved. Sending the
+   * same snapshot again does not improve it.
+   */
   readonly furthestBytes: number;
   readonly smallestGap: number;
   readonly gainedMs: number;
   /** The last time at which a lack of progress was not the member's fault. */
   readonly excusedMs: number;
-  /** The estimated amount of data that has arrived, and when the first of it did. */
+  /** An estimate of the bytes that the member has received, and the time at which the first of them arrived. */
   readonly doneBytes: number;
   readonly firstBytesMs: number | undefined;
   readonly notLiveSinceMs: number;
@@ -94,11 +105,14 @@ interface MemberMemory {
 interface ShardMemory {
   readonly timers: Timers<ShardTimer>;
   members?: Map<ReplicaId, MemberMemory>;
-  /** When each open request outside of an operation was first planned, by the stable part of its request id. */
+  /**
+   * For each pending request that is not part of an operation, when it was first planned. The key is the part of the
+   * request id that stays the same across attempts.
+   */
   requests?: Map<string, number>;
 }
 
-/** The name of a cooldown, followed by what it belongs to. */
+/** The key of a cooldown: its name, followed by the ids of the things that it applies to. */
 type CooldownKey =
   | readonly [ClusterCooldown]
   | readonly [HostCooldown, HostId, incarnation: number | undefined]
@@ -114,14 +128,14 @@ interface Cooldown {
   readonly expiresMs: number;
 }
 
-/** A leader on one host did not reach its voter on another host. */
+/** Records that a leader on one host could not reach one of its voters on another host. */
 export interface BrokenLink {
   readonly memberHostId: HostId;
   readonly leaderHostId: HostId;
   readonly atMs: number;
 }
 
-/** A transfer that leader balancing has requested, and its target. */
+/** A leadership transfer that balancing has requested. `hostId` and `replicaId` are its target. */
 export interface LeaderTransfer {
   readonly shardId: ShardId;
   readonly hostId: HostId;
@@ -135,18 +149,24 @@ export interface LeaderBackoff {
   readonly untilMs: number;
 }
 
-/** What leader balancing keeps from one round to the next. */
+/** What leader balancing remembers between its runs, which are called rounds. */
 export interface LeaderBalanceMemory {
   readonly lastRound: readonly LeaderTransfer[];
   /** The recent transfers that have not failed so far, at most one for each shard. */
   readonly watched: readonly LeaderTransfer[];
   readonly backoffs: ReadonlyMap<HostId, LeaderBackoff>;
-  /** The inputs of the last round, if it found nothing to do and nothing to wait for. */
+  /**
+   * A fingerprint of the last round's inputs, if that round found nothing to do and nothing to wait for. Rounds are
+   * skipped while the inputs stay the same.
+   */
   readonly balancedAt: string | undefined;
   readonly waits: readonly Wait[];
 }
 
-/** Pass in what the last plan returned. All times are those of the effective clock. */
+/**
+ * The planner's memory between passes. The caller passes in the memory that the last plan returned. All times are on
+ * the effective clock (master/detect/clock.ts).
+ */
 export interface PlanMemory {
   readonly cluster: Readonly<Timers<ClusterTimer>>;
   readonly hosts: ReadonlyMap<HostId, Readonly<Timers<HostTimer>>>;
@@ -154,7 +174,7 @@ export interface PlanMemory {
   readonly cooldowns: ReadonlyMap<string, Cooldown>;
   readonly brokenLinks: ReadonlyMap<string, BrokenLink>;
   readonly leaderBalance: LeaderBalanceMemory;
-  /** Why the replicas are uneven. It is shown until the next round of balancing. */
+  /** Why the numbers of replicas are uneven. These reasons are shown until replica balancing runs again. */
   readonly replicaWaits: readonly Wait[];
 }
 
@@ -168,11 +188,13 @@ export const NO_MEMORY: PlanMemory = {
   replicaWaits: NO_WAITS,
 };
 
-/** The timers of one owner during a pass. */
+/** The timers of one owner (the cluster, a host, a shard or a member) during a planning pass. */
 export class OwnerTimers<Name extends string> {
   readonly #nowMs: number;
   readonly #last: Readonly<Timers<Name>> | undefined;
-  /** A function, so that an owner without a running timer gets no record. */
+  /**
+   * Returns the owner's record for the next pass. It is a function so that the record is created only if a timer runs.
+   */
   readonly #next: () => Timers<Name>;
 
   constructor(nowMs: number, last: Readonly<Timers<Name>> | undefined, next: () => Timers<Name>) {
@@ -194,7 +216,7 @@ export class OwnerTimers<Name extends string> {
     return this.#nowMs - this.run(name, epoch) >= forMs;
   }
 
-  /** True if the previous check found the condition. */
+  /** True if the timer was running after the previous check, which means that its condition was true then. */
   wasRunning(name: Name): boolean {
     return this.#last?.[name] !== undefined;
   }
@@ -263,7 +285,7 @@ export class PassMemory {
     const last = this.#last.shards.get(shardId);
     const added = this.#shards.get(shardId);
     if (last === undefined) return;
-    // Balancing and admin requests also evaluate shards that were skipped.
+    // A skipped shard may still have new timers, because balancing and admin requests also evaluate it. Merge them.
     this.#shards.set(
       shardId,
       added === undefined

@@ -3,12 +3,13 @@
  * function. It is level-triggered: it looks at the current state and not at past events, so a lost action is simply
  * planned again.
  *
- * Order of actions: registry and confirmed membership → create → restart in place → continue open operations → open new
- * operations, smallest margin first → move leaders off hosts that are taken out of use → stop and remove zombies
- * (replicas that are not members) → relieve hosts that are nearly full → follow the operator's planner module →
- * balance leaders → balance replicas. Dead hosts are removed if `removeDownAfter` is set.
+ * The actions are planned in this order: update the host registry and confirmed memberships → create shards → restart
+ * replicas in place → continue open operations → open new operations, first for the shards that are closest to losing
+ * their quorum → move leaders off hosts that are taken out of use → stop and remove zombies (replicas that are not
+ * members) → move replicas off hosts that are nearly full → follow the operator's custom planner module → balance
+ * leaders → balance replicas. Dead hosts are removed if `removeDownAfter` is set.
  *
- * Without a connection to the bus it plans nothing; DetectorView describes the other restrictions.
+ * Without a connection to NATS the planner plans nothing. DetectorView describes the other restrictions.
  */
 
 import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
@@ -40,12 +41,12 @@ export function plan(view: PlanView, nowMs: number, seed: number): Plan {
   return atOnce(planSliced(view, nowMs, seed));
 }
 
-/** The part of a plan that records what hosts report about themselves. It looks at no shard. */
+/** Plans only the commands that record what hosts report about themselves. It checks no shard. */
 export function planHosts(view: PlanView): PlannedAction[] {
   return registrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
 }
 
-/** Like `plan`, in steps between which the leader loop may return to the event loop. */
+/** Like `plan`, but as a generator that yields between small steps, so that the caller can let the event loop run. */
 export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced<Plan> {
   const { detector, db } = view;
   const living = db.shards.size - db.tombstones;
@@ -60,14 +61,15 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   const checks = new ShardChecks(ctx);
   yield* checks.checkAll();
   const { passes, statuses, tombstones } = checks;
-  // The following functions look at all hosts, so they are steps of their own.
+  // The following functions iterate over all hosts, so yield before each of them.
   yield;
   const news = [...registrations(ctx), ...replicaIds(view)];
   yield;
   const queue = listQueue(ctx, checks);
   const opened: PlannedAction[] = [];
   const backlog: Backlog = { inAll: 0, perHost: 0 };
-  // Reported replica ids above the counter are committed first. Otherwise an id could be assigned twice.
+  // If hosts report replica ids above the id counter, open nothing until the counter has been raised. Otherwise an id
+  // could be assigned twice.
   if (replicaIds(view).length === 0) {
     opened.push(...(yield* openQueued(ctx, checks, queue, backlog)));
     notDone.push(...backlogWaits(ctx, backlog, repairsMaxOf(view)).map(ofPlanner));
@@ -85,7 +87,8 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
   const leaders = yield* balanceLeaders(ctx);
-  // A repair that has no place, or that waits for its next attempt, cannot advance and does not delay balancing.
+  // Only repairs that run or are queued behind a limit delay balancing. A repair that finds no host, or that waits for
+  // its next attempt, cannot advance anyway.
   const isRepairing = ctx.repairsOpen + backlog.inAll + backlog.perHost > 0;
   const moves = yield* balanceReplicas(ctx, isRepairing || isSplitting(view, opened), leaders.stuck);
   notDone.push(...[...ctx.memory.leaderBalance.waits, ...ctx.memory.replicaWaits].map(ofPlanner));
@@ -111,7 +114,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
   return { actions: allowed, unrelieved, ...(yield* summarize(ctx, checks, notDone)) };
 }
 
-/** Ends the pass, and adds the waits of the shards to `notDone`. */
+/** Builds the plan's statuses, counts and memory at the end of a pass, and adds the shards' waits to `notDone`. */
 function* summarize(ctx: PlanContext, checks: ShardChecks, notDone: NotDone[]): Sliced<Omit<Plan, "actions">> {
   const { db } = ctx.view;
   const shards = yield* inOrder(checks.statuses, db.nextShardId);
@@ -142,7 +145,10 @@ function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, 
   ];
 }
 
-/** A move would delay the next split, and copy objects that are about to be divided. */
+/**
+ * True if a split is running or begins in this pass. Replica balancing waits then, because a move would delay the next
+ * split, and would copy objects that are about to be divided.
+ */
 function isSplitting({ db }: PlanView, opened: readonly PlannedAction[]): boolean {
   const begins = opened.some((action) => action.kind === "commit" && action.command.kind === "beginSplit");
   return begins || openSplits(db).some(({ splitId }) => db.operations.has(splitId));
@@ -150,7 +156,10 @@ function isSplitting({ db }: PlanView, opened: readonly PlannedAction[]): boolea
 
 const SORTED_AT_ONCE_MAX = 4_096;
 
-/** Sorts by id. While a new leader waits for reports, nearly all shards have a status: too many for one sort. */
+/**
+ * Sorts the statuses by shard id. While a new leading master waits for reports, nearly all shards have a status. A
+ * single sort would then block the event loop, so the ids are scanned in small steps instead.
+ */
 function* inOrder(statuses: ReadonlyMap<ShardId, ShardStatus>, nextShardId: ShardId): Sliced<ShardStatus[]> {
   if (statuses.size < SORTED_AT_ONCE_MAX) return [...statuses.values()].sort((a, b) => a.shardId - b.shardId);
   const ordered: ShardStatus[] = [];

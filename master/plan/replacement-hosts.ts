@@ -1,10 +1,12 @@
-/** Finds the hosts that nobody waits for any more, because their machine came back with an empty disk and a new host id. */
+/**
+ * Finds the hosts that are not expected back, because their machine has returned with an empty disk and a new host id.
+ */
 import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
 /**
- * Maps each silent host without members to the host that now reports from its Raft address. A new leading master may
- * never find such a host Down, because no leader tries to reach it, so Disconnected counts too.
+ * Maps each silent host without members to the host that now reports from its Raft address. The silent host may be
+ * Disconnected as well as Down: a new leading master may never find it Down, because no shard leader tries to reach it.
  */
 export function findReplacementHosts({ db, detector }: Pick<PlanView, "db" | "detector">): ReadonlyMap<HostId, HostId> {
   const reporting = new Map<string, HostId>();

@@ -1,10 +1,10 @@
 /**
  * Runs the rules for the shards of one planning pass, and collects the results.
  *
- * After a host failure or a drain, thousands of shards only wait: for a repair limit, a timeout or a free host. Such a
- * shard keeps its status and its timers, and is checked again when one of its inputs changes, when its turn in the
- * repair queue comes, and otherwise in rotation. So the cost of a pass depends on the operations that can advance, and
- * not on the length of the queue.
+ * After a host failure or a drain, thousands of shards only wait: for a repair limit, a timeout or a free host. Passes
+ * skip such a shard, and keep its status and its timers. It is checked again when one of its inputs changes, when it
+ * reaches the front of the repair queue, and otherwise in rotation. So the cost of a pass depends on the operations
+ * that can advance, and not on the length of the queue.
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */
@@ -19,14 +19,20 @@ import { passShard, type ShardPass } from "./shard-rules.js";
 import type { PlanView, QueuePlace, ShardStatus, WaitingShard } from "./types.js";
 import type { Wait } from "./waits.js";
 
-/** Up to this many waiting shards cost so little that every pass checks them, and their timeouts are not delayed. */
+/**
+ * If at most this many shards are waiting, every pass checks all of them. That is cheap, and their timeouts then fire
+ * without delay.
+ */
 const ALWAYS_CHECKED_MAX = 64;
 /**
  * The number of waiting shards that one pass checks again. Without this limit, a slow pass would make all waiting
  * shards due, which would make the next pass slow too.
  */
 const RECHECKS_MAX = 128;
-/** These limits apply to a single pass, so the next pass may already have capacity for the shard. */
+/**
+ * The waits for limits that are reset in every pass. A shard with such a wait is not skipped, because the next pass may
+ * already have capacity for it.
+ */
 const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
 
 export class ShardChecks {
@@ -75,7 +81,7 @@ export class ShardChecks {
     return shard && this.#check(shard);
   }
 
-  /** Lets later passes skip the shard, unless it has something to do besides waiting. */
+  /** Lets later passes skip the shard, unless it needs an action besides waiting. `place` is its repair queue entry. */
   noteWaiting(pass: ShardPass, place?: QueuePlace): void {
     const { shardId, operationId } = pass.shard;
     const status = this.statuses.get(shardId);
@@ -106,7 +112,7 @@ export class ShardChecks {
     this.tombstones.see(shard);
     const pass = passShard(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
-    // A shard that never had a leader does not mean that reports are missing.
+    // `leaderless` measures missing reports. A shard that never had a leader is no sign of them, so it does not count.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
     if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) this.leaderless += 1;
     if (!isSettled(ctx, pass)) this.#unsettled.push(shardId);
@@ -119,8 +125,8 @@ export class ShardChecks {
 }
 
 /**
- * False if waiting for a leader's report is pointless: the shard's quorum depends on one silent machine, or an operator
- * has declared the hosts of all its members lost.
+ * True if it is worth waiting for a report from the shard's leader. It is not if the shard's quorum depends on one
+ * silent machine, or if an operator has declared the hosts of all its members lost.
  */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
   if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;
@@ -151,8 +157,8 @@ function isIdle({ status }: ShardPass): boolean {
 }
 
 /**
- * True if the shard needs no action, waits for nothing, and would not be affected by a new host. Deleted shards are
- * checked until they are forgotten.
+ * True if the shard need not be checked in the next pass: it needs no action, waits for nothing, and would not be
+ * affected by a new host. A deleted shard is checked until its record is removed.
  */
 function isSettled(ctx: PlanContext, pass: ShardPass): boolean {
   if (!isIdle(pass) || pass.shard.tombstone || isWanting(pass)) return false;

@@ -17,26 +17,32 @@ export interface ShardFacts {
   readonly shard: ShardRecord;
   readonly operation: Operation | undefined;
   readonly membership: Membership;
-  /** The leader, if its report is fresh and at the confirmed membership. Without it the membership is not changed. */
+  /**
+   * The leader, if its report is current and shows the confirmed membership. Membership changes require such a leader.
+   */
   readonly leader: LeaderClaim | undefined;
-  /** Membership of a fresh leader that is newer than the confirmed one, and must be confirmed first. */
+  /**
+   * Set if the leader reports a newer membership than the confirmed one. Shard 0 must record it before any other step.
+   */
   readonly toConfirm: Membership | undefined;
   readonly inconsistent: string;
   readonly members: readonly MemberFacts[];
   readonly voters: readonly MemberFacts[];
   readonly nonVotings: readonly MemberFacts[];
-  /** Witnesses that were added manually count, and are never removed. */
+  /** Includes witnesses that were added manually. They count, but the masters never remove them. */
   readonly witnesses: readonly MemberFacts[];
   /** Missing and surplus non-voting members. */
   readonly nonVoterSlots: NonVoterSlots;
-  /** Quorum of voters and witnesses. */
+  /** The number of voters and witnesses that form a quorum. */
   readonly quorum: number;
   /** Number of live voters and witnesses minus the quorum. */
   readonly margin: number;
   readonly verdict: ShardVerdict;
 }
 
-/** `membership` is the confirmed one, or a newer one that a member has applied. */
+/**
+ * Derives the facts about a shard. `membership` is the confirmed membership, or a newer one that a member has applied.
+ */
 export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Membership): ShardFacts {
   const claim = ctx.current.leaderOf(shard.shardId);
   const order = claim === undefined ? 0 : compareMembership(claim.info, membership);
@@ -73,7 +79,10 @@ export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Mem
   };
 }
 
-/** A contradiction in the reports; empty = none. Any step could be the wrong one, so the planner only shows it. */
+/**
+ * Describes a contradiction in the reports, or returns "" if there is none. The planner only shows such a contradiction
+ * to the operator, because any action could be the wrong one.
+ */
 function inconsistency(leader: LeaderClaim | undefined, m: Membership, members: readonly MemberFacts[]): string {
   if (leader?.membership !== undefined && !sameMembers(leader.membership, m)) {
     return `the leader on ${leader.hostId} reports other members than confirmed at the same index`;
@@ -102,14 +111,17 @@ export interface Held {
   readonly members: readonly Pick<MemberFacts, "hostId">[];
 }
 
-/** All hosts that run, store or should have a replica of the shard. None of them can take another one. */
+/** Returns all hosts that run, store or should have a replica of the shard. None of them can take a second replica. */
 export function hostsHolding(ctx: PlanContext, { shard, members }: Held): Set<HostId> {
   const hosts = new Set<HostId>(members.map((m) => m.hostId));
   for (const seen of ctx.view.reports.replicasOf(shard.shardId)) hosts.add(seen.hostId);
   return hosts;
 }
 
-/** The hosts of the voters and witnesses that stay. A new member avoids their machines and zones. */
+/**
+ * Returns the hosts of the voters and witnesses that are neither lost nor `leaving`. A new member should avoid their
+ * machines and zones.
+ */
 export function stayingHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
   return [...voters, ...witnesses].filter((m) => m !== leaving && !m.lost).map((m) => m.hostId);
 }

@@ -1,6 +1,7 @@
 /**
- * Applies all rules to one shard: confirm the membership → create, continue or open an operation → restarts → zombies;
- * and derives its status. Nothing here looks at another shard, so no shard can block another one.
+ * Applies all rules to one shard, and derives its status. The rules run in this order: confirm the membership → create
+ * the shard, or continue or open an operation → restart replicas → remove zombies (replicas that are not members).
+ * Nothing here looks at another shard, so no shard can block another.
  */
 
 import type { ReplicaId } from "../../shared/types/ids.js";
@@ -35,7 +36,7 @@ export interface ShardPass {
   readonly restarts: readonly PlannedAction[];
   readonly continues: readonly PlannedAction[];
   readonly zombies: readonly PlannedAction[];
-  /** Moves leaders off hosts that are taken out of use, and stops replicas that must not serve. */
+  /** The actions that move leaders off hosts that are taken out of use, and that stop quarantined replicas. */
   readonly leaderMoves: readonly PlannedAction[];
   readonly wantedOperation: WantedOperation | undefined;
 }
@@ -124,9 +125,9 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
 }
 
 /**
- * True if the master still waits for reports after taking over the leadership, and has none from the host of some
- * member. After a cold start this holds for all shards. Computing their full status would delay the processing of
- * reports.
+ * True if this master has just become the leader, and has no report yet from the host of some member. After a cold
+ * start that is true for all shards. They get only a minimal check, because computing their full status would delay the
+ * processing of reports.
  */
 function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
   const { mode, mayRestart } = view.detector;
@@ -135,7 +136,9 @@ function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolea
   return false;
 }
 
-/** The only action is to restart stopped replicas whose data is on their host. */
+/**
+ * The minimal check for a shard whose reports are incomplete. Its only action is to restart stopped replicas in place.
+ */
 function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, waiting }: Housekeeping): ShardPass {
   const isLed = hasLeader(ctx, shard);
   const status: ShardStatus = {
@@ -164,7 +167,10 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
   return { shard, status, ...NOTHING, zombies: clearing.actions };
 }
 
-/** The confirmed membership advances only if a current report of a leader has it, and never goes back (M6). */
+/**
+ * Returns the membership to record in shard 0, if a current report of a leader has a newer one. The confirmed
+ * membership changes in no other way, and never goes back (simulator invariant M6).
+ */
 function toConfirm(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefined): ConfirmEntry | undefined {
   if (!ctx.view.detector.mayRestart) return undefined;
   const membership = facts === undefined ? ctx.current.leaderOf(shard.shardId)?.membership : facts.toConfirm;
@@ -205,8 +211,8 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
 }
 
 /**
- * While a shard is held, only two operations continue: its creation, and the removal of a non-voting member that a
- * canceled operation left behind.
+ * True if the operation continues while its shard is on hold. Only two do: the creation of the shard, and the removal
+ * of a non-voting member that a canceled operation left behind.
  */
 function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefined): boolean {
   const target = steps[0]?.targets[0];
@@ -215,8 +221,8 @@ function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | unde
 }
 
 /**
- * True if the leader has applied a step of a move that shard 0 has not recorded yet. The leader's own membership then
- * shows that the shard is as healthy as before.
+ * True if the leader has applied a membership change of a move that shard 0 has not recorded yet. The shard's health is
+ * then judged by the leader's membership, which shows that the shard is as healthy as before.
  */
 function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
   return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
@@ -228,7 +234,7 @@ function leaderWait({ quorum, awaitedHostId }: ShardVerdict): Wait {
   return { kind: "leaderReport", hostId: awaitedHostId };
 }
 
-/** An inconsistent shard is available if it has a leader. */
+/** True if the shard serves no requests. A shard whose health is "inconsistent" is available if it has a leader. */
 function isUnavailable(health: ShardHealth, facts: ShardFacts): boolean {
   return health === "quorumLost" || facts.verdict.leader === "lost" || isLeaderStalled(facts);
 }
@@ -279,7 +285,10 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
   return texts.map((text) => finding("rule", `rule violated: ${text}`));
 }
 
-/** Members that have a problem and are not being replaced. Only the status shows them. */
+/**
+ * Returns a wait for each member that is not live and is not being replaced. Only the shard's status shows these
+ * members.
+ */
 function notLive(facts: ShardFacts | undefined): readonly Wait[] {
   if (facts === undefined) return NO_WAITS;
   const waits: Wait[] = [];
@@ -287,7 +296,7 @@ function notLive(facts: ShardFacts | undefined): readonly Wait[] {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
     // Until a membership change is recorded, no leader confirms any member, so "unconfirmed" is no problem.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
-    // The same holds while the leader's reports are missing.
+    // Likewise, "unconfirmed" is no problem while the leader's reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;
     const { replicaId, hostId, role, condition, match, waiting: evidence } = m;
     waits.push({ kind: "memberNotLive", replicaId, hostId, role, condition, match, evidence });

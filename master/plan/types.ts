@@ -22,7 +22,7 @@ export interface PlanConfig {
   readonly retryMaxMs: number;
   /** Number of attempts after which a step fails its operation. Removals are retried without limit. */
   readonly attemptsMax: number;
-  /** A member that makes no progress for this long is abandoned, if another host is free (repair/progress.ts). */
+  /** A member that makes no progress for this long is given up, if another host can take it (repair/progress.ts). */
   readonly progressMs: number;
   /** A catch-up whose position does not change at all for this long fails, even if no other host is free. */
   readonly catchUpStallMs: number;
@@ -38,13 +38,13 @@ export interface PlanConfig {
   /** After a move or a leadership transfer for balance, a shard is not balanced again for this long. */
   readonly coolMs: number;
   /**
-   * A host that is slow for `slowMs` loses its leaders. After `slowWellMs` of normal speed it can get leaders again.
+   * A host that is slow for `slowMs` loses its leaders. After `slowWellMs` at normal speed it can get leaders again.
    */
   readonly slowMs: number;
   readonly slowWellMs: number;
-  /** A host counts as cold for this long after its start; see `PlanContext.isCold`. */
+  /** A host's process counts as cold (not yet optimized) for this long after its start. See `PlanContext.isCold`. */
   readonly coldMs: number;
-  /** A deleted shard is removed from shard 0 when no data of it has existed for this long. */
+  /** The record of a deleted shard is removed from shard 0 when no host has had its data for this long. */
   readonly forgetMs: number;
   /** A host that has been down and empty for this long is removed (dead-hosts.ts); 0 = never. */
   readonly removeDownMs: number;
@@ -78,11 +78,11 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
   };
 }
 
-/** The latest result of the operator's planner module. */
+/** The latest result of the planner module, in which an operator implements a custom placement policy. */
 export interface PlannerAnswer {
-  /** At most one for each shard. */
+  /** The placements that the module wants, at most one for each shard. */
   readonly placements: readonly ShardPlacement[];
-  /** Why the module gave no valid answer; empty = it did. */
+  /** Why the module gave no valid answer; empty if its answer was valid. */
   readonly problem: string;
 }
 
@@ -91,11 +91,11 @@ export interface PlanView {
   readonly detector: DetectorView;
   readonly reports: ReportView;
   readonly config: PlanConfig;
-  /** Fence of this master: lineage of shard 0, and the Raft term of its leadership. */
+  /** The fencing token of this master: the lineage of shard 0, and the Raft term in which this master leads it. */
   readonly masterLineage: number;
   readonly masterTerm: Term;
   readonly memory: PlanMemory;
-  /** Shards to check (see dirty-shards.ts), in table order. Undefined: check all. */
+  /** The shards to check (see dirty-shards.ts), sorted by `compareInTable`. If undefined, all shards are checked. */
   readonly shardsToCheck?: readonly ShardId[] | undefined;
   /** `Plan.waiting` of the last plan. It must be passed with `shardsToCheck`, which leaves these shards out. */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
@@ -106,21 +106,27 @@ export interface PlanView {
   readonly observeOnly: string;
   /** Wall-clock time at which the current window for balancing ends. Infinity: balancing is always allowed. */
   readonly balanceUntilMs: number;
-  /** Negative results by request id. They only explain a status; no result ever proves that a step is done. */
+  /**
+   * The error replies from hosts, by request id. They only explain a status: no reply ever proves that a step is done.
+   */
   readonly refusals: ReadonlyMap<string, HostResult>;
   /** For each shard, the replica that an operator has asked to become its leader. Default: none. */
   readonly requestedLeaders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
   /**
-   * For each shard in recovery, the hosts whose replicas an operator gives up although they run. Only the master that
-   * received the request knows them, so the next leading master cancels such a recovery. Default: none.
+   * For each shard in recovery, the hosts whose replicas an operator has chosen to abandon although they still run.
+   * Only the master that received the request knows them, so the next leading master cancels such a recovery. Default:
+   * none.
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerAnswer | undefined;
-  /** See `SpreadWatch.crowded`. Default: none. */
+  /**
+   * The shards whose voters are not spread well enough, each with the label that too many of them share (see
+   * `SpreadWatch.crowded`). Default: none.
+   */
   readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
   /** The size of a jump of the hosts' clocks that the time of objects has not followed yet. Default 0. */
   readonly clockStepMs?: number | undefined;
-  /** This master is making a backup, which excludes splits. Default false. */
+  /** True while this master is making a backup, during which no split may begin. Default false. */
   readonly isBackingUp?: boolean | undefined;
   /** Used for timestamps that people read, and for the end of maintenance. */
   readonly wallClockMs: number;
@@ -155,7 +161,10 @@ export type ShardHealth =
   | "deleting"
   | "deleted";
 
-/** The leader on this host is asked, on its API port, to transfer the leadership to this replica. */
+/**
+ * A leadership transfer that the masters request through the API port of the leader's host, `hostId`, instead of over
+ * NATS. `replicaId` is the new leader.
+ */
 export interface ApiTransfer {
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
@@ -169,23 +178,23 @@ export interface ShardStatus {
   readonly unavailable: boolean;
   /** Number of live, caught-up voters and witnesses minus the quorum. */
   readonly margin: number;
-  /** The current activity; empty = none. */
+  /** Describes what the planner is doing for the shard; empty if nothing. */
   readonly doing: string;
   /** Why steps are not taken although they may be wanted, and the findings that explain it. */
   readonly waits: readonly Wait[];
   /** One line for each replica that is stalled, slow or stuck. They are part of `waits`, too. */
   readonly troubles?: readonly string[];
-  /** See `ShardVerdict.refusal`. It is part of `waits`, too. */
+  /** Why the shard refuses writes (see `ShardVerdict.refusal`). It is part of `waits`, too. */
   readonly refusal?: string;
-  /** Set if a new member is not catching up with the log; otherwise empty. It is part of `waits`, too. */
+  /** Describes a new member that is not catching up with the log; otherwise empty. It is part of `waits`, too. */
   readonly lag?: string;
-  /** See repair/cut-off-leaders.ts. */
+  /** Set if the leadership must move because the leader's host is cut off from NATS (repair/cut-off-leaders.ts). */
   readonly apiTransfer?: ApiTransfer | undefined;
-  /** The shard needs another replica, and the hosts that could take it lack these resources. */
+  /** Set if the shard needs another replica, and the hosts that could take it lack these resources. */
   readonly lacks?: readonly ResourceName[];
 }
 
-/** Why a shard that needs an operation did not get it. */
+/** The entry in the repair queue of a shard that needs an operation, but has not been able to open it yet. */
 export interface QueuePlace {
   readonly sinceMs: number;
   /**
@@ -199,11 +208,11 @@ export interface QueuePlace {
 export interface WaitingShard {
   readonly status: ShardStatus;
   readonly checkedMs: number;
-  /** Undefined if the shard needs no operation. */
+  /** The shard's entry in the repair queue; undefined if the shard needs no operation. */
   readonly place: QueuePlace | undefined;
 }
 
-/** Why an action is not taken. `shardId` 0: concerns the whole deployment. */
+/** Why an action is not taken. A `shardId` of 0 means that the waits concern the whole deployment. */
 export interface NotDone {
   readonly shardId: ShardId;
   readonly waits: readonly Wait[];
@@ -221,7 +230,9 @@ export interface Plan {
   /** All shards that are not healthy. */
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;
-  /** `unhealthyShards`: shards that are not healthy. `unavailableShards`: those of them without a leader or a quorum. */
+  /**
+   * The number of shards that are not healthy. `unavailableShards` counts those of them without a leader or a quorum.
+   */
   readonly unhealthyShards: number;
   readonly unavailableShards: number;
   /**
@@ -232,7 +243,8 @@ export interface Plan {
   /** Shards that only wait. They are not in `open`; shard-checks.ts decides when they are checked again. */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
-   * Input of FailureDetector.onCoverage: the number of existing shards, and of those with a leader in a current report.
+   * The input of FailureDetector.onCoverage: the number of existing shards, and how many of them have a leader in a
+   * current report.
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;

@@ -1,13 +1,13 @@
 /**
- * The verdict on a shard: whether its leader and its quorum are confirmed, presumed or lost, whether it accepts writes,
- * and whether its voters are spread (docs/internals/masters.md has the table).
+ * Assesses a shard: whether its leader and its quorum are confirmed, presumed or lost, whether it accepts writes, and
+ * whether its voters are spread over machines and zones (docs/internals/masters.md has the table).
  *
  * "Presumed" distinguishes a gap in the reports from a failure. When a NATS server exits, hosts and masters reconnect
  * at different moments, and for a few seconds reports are missing while every shard still serves. A broken link can
  * block reports for much longer. Then the API probes, and the members that still report, show what is running.
  *
- * Invariant: a presumption only keeps a shard from being shown as failed, and a replica from being given up. No action
- * relies on a host that does not report.
+ * Invariant: a presumed leader or quorum only keeps a shard from being shown as failed, and a replica from being
+ * abandoned. No action relies on a host that does not report.
  */
 import type { WriteRefusal } from "../../shared/types/capacity.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
@@ -20,23 +20,28 @@ import type { PlanContext } from "./context.js";
 import type { MemberCondition } from "./member-condition.js";
 import { obeysHeap } from "./placement/resources.js";
 
-/** The versions whose replicas do not report that they refuse writes. */
+/** Matches the host versions (0.0 to 0.6) whose replicas do not report that they refuse writes. */
 const NO_REFUSALS = /^0\.[0-6](\.|$)/;
 
 export type Certainty = "confirmed" | "presumed" | "lost";
 
 export interface ShardVerdict {
-  /** Confirmed: a current report names it, at the confirmed membership. Only such a leader is asked for a change. */
+  /**
+   * The leader is "confirmed" if a current report shows it with the confirmed membership. Only a confirmed leader is
+   * asked to make a change.
+   */
   readonly leader: Certainty;
   /** The host of a presumed leader whose own report is missing. */
   readonly awaitedHostId: HostId | undefined;
-  /** Confirmed: the members that current reports show as running or restartable are a quorum. */
+  /** The quorum is "confirmed" if current reports show enough members as running or restartable. */
   readonly quorum: Certainty;
   /**
    * Why the shard refuses writes for lack of disk space or memory. Empty if it accepts writes, or has lost its leader.
    */
   readonly refusal: string;
-  /** The label, such as `zone`, whose value more voters share than necessary. Empty if the voters are spread. */
+  /**
+   * A label, such as `zone`, for which more voters have the same value than necessary. Empty if they are well spread.
+   */
   readonly crowdedLabel: string;
 }
 
@@ -71,7 +76,10 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
   };
 }
 
-/** A shard refuses writes if its leader does, or if too few voters can still store entries to form a quorum. */
+/**
+ * Returns why the shard refuses writes, or "" if it accepts them. A shard refuses writes if its leader does, or if the
+ * voters that can still store entries are too few for a quorum.
+ */
 function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
   const rowOn = (hostId: HostId): ClusterInfo | undefined => {
     const replicaId = members.find((member) => member.hostId === hostId)?.replicaId ?? 0;
@@ -87,7 +95,7 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
   if (refusal?.cause === "log") return `the log of its leader's host ${leaderHostId} is full`;
   if (refusal?.cause === "disk") return `the disk of its leader's host ${leaderHostId} is full`;
   if (refusal !== undefined) {
-    // A peer does not tell the leader which of its limits it has reached.
+    // A peer does not tell the leader which of its limits it has reached, so look at the peer's own report.
     const cause = refusal.peerId !== "" && refusalOn(refusal.peerId)?.cause === "memory" ? "memory" : refusal.cause;
     return `the ${cause} of host ${refusal.peerId || leaderHostId} is full`;
   }
@@ -98,8 +106,8 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
 }
 
 /**
- * Infers the refusal for a host that reports only whether its disk or heap is full. With such hosts, a full heap on any
- * member stops the shard.
+ * Infers whether a replica refuses writes, for a host of an older version that only reports whether its disk or heap is
+ * full. With these versions, a full heap on any member stops the shard.
  */
 function guessedRefusal(
   { fullHosts }: PlanContext,
@@ -119,7 +127,10 @@ export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
 }
 
-/** The member as its silent host described it in an API probe, if that host has the member's data and runs it. */
+/**
+ * Returns the member's state as its silent host gave it in the answer to an API probe. Undefined unless the host has
+ * answered, has the member's data, and runs the member.
+ */
 export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
   const { replicaId, hostId } = member;
   const apiProbe = ctx.host(hostId)?.apiProbe;
@@ -131,7 +142,7 @@ export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Pl
 
 /**
  * True if this member's host is silent, but a reporting voter still follows the member as its leader. A voter stops
- * following a dead leader after an election timeout, so this proves that the member runs even if its host cannot be
+ * following a dead leader after an election timeout, so this proves that the member runs, even if its host cannot be
  * probed.
  */
 export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Placed): boolean {
@@ -141,7 +152,10 @@ export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replica
     .some(({ info }) => info?.leaderId === replicaId && info.role === "voter" && info.fault === "");
 }
 
-/** The host of the shard's leader, if the leader is known to run although no current report of that host says so. */
+/**
+ * Returns the host of the shard's leader, if there is evidence that the leader runs although no current report of its
+ * own host says so.
+ */
 function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined {
   for (const [replicaId, hostId] of shard.confirmed?.voters ?? []) {
     const member = { replicaId, hostId };
@@ -151,11 +165,12 @@ function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined
 }
 
 /**
- * The host of a leader that was elected after that host's last report, if the member with the highest term follows it.
+ * Returns the host of a leader that was elected after that host's last report, provided that the member with the
+ * highest term follows this leader.
  *
  * A report can also be sent in the middle of a leader transfer: the old leader already has the next term, but knows no
- * leader yet. It counts as the leader while another member's report still names it, unless it says that it waits for
- * votes.
+ * leader yet. The old leader still counts as the leader while another member's report names it, unless the old leader
+ * reports that it is waiting for votes.
  */
 function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
   const rows = ctx.current.replicasOf(shardId).flatMap(({ info }) => (info?.fault === "" && !info.pending ? info : []));
@@ -169,9 +184,9 @@ function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostI
 }
 
 /**
- * The host of the last reported leader, if its reports are missing and no reporting member has stopped following it.
- * While the host is being probed, only a later term counts against it: a member that cannot reach its leader may itself
- * be cut off.
+ * Returns the host of the last reported leader, if that host's reports are missing and no reporting member has stopped
+ * following the leader. While the host is being probed, only a member with a later term counts as evidence against the
+ * leader, because a member that cannot reach its leader may itself be cut off.
  */
 function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const mayRun = (id: HostId): boolean => ctx.current.has(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id);
@@ -186,8 +201,8 @@ function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
 }
 
 /**
- * True while a recently silent host is being probed. A new leading master also probes hosts that have long been silent,
- * and those do not count.
+ * True while the API port of a recently silent host is being probed. A new leading master also probes hosts that have
+ * long been silent, but those probes do not count.
  */
 function isAsked(ctx: PlanContext, hostId: HostId): boolean {
   const host = ctx.host(hostId);
@@ -200,8 +215,8 @@ function mayVote(m: Member): boolean {
 }
 
 /**
- * A presumed quorum also counts members whose reports are merely missing, and members whose hosts are being probed or
- * have answered a probe.
+ * Returns whether the shard's quorum is confirmed, presumed or lost. A presumed quorum also counts members whose
+ * reports are merely missing, and members whose hosts are being probed or have answered a probe.
  */
 function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): Certainty {
   const voting = members.filter(({ role }) => role !== "nonVoting");
@@ -216,8 +231,8 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     if (answeredReplica(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
-    // An overdue report together with a missing leader is evidence of a failure. An interruption of this master's own
-    // link is not.
+    // An overdue report together with a missing leader is evidence that the member has failed. It is no such evidence
+    // if this master's own connection was interrupted (liveness "unknown").
     const host = ctx.host(member.hostId);
     return host?.unheard === true && (isLed || host.liveness === "unknown");
   });

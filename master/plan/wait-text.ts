@@ -1,6 +1,6 @@
 /**
- * The sentences for the waits of waits.ts. They are for views, events, refusals of admin requests and notes in the history
- * of an operation. No rule of the planner depends on them.
+ * Turns the planner's waits (waits.ts) into sentences. They are used in views, events, refusals of admin requests, and
+ * notes in the history of an operation. No rule of the planner depends on them.
  */
 
 import { counted } from "../../shared/text/count.js";
@@ -44,7 +44,8 @@ function renderer<T extends { readonly kind: string }>(texts: Texts<T>): (value:
 }
 
 export function waitsText(waits: readonly Wait[]): string {
-  // A replica that is being copied always lags, and the progress of the transfer already says by how much.
+  // Omit that a replica lags while it is being copied. It always lags then, and the transfer's progress says by how
+  // much.
   const copiedId = waits.find((wait) => wait.kind === "copy")?.replicaId;
   const isImplied = (wait: Wait): boolean =>
     wait.kind === "memberNotLive" &&
@@ -214,7 +215,10 @@ function namesOf(hostIds: readonly HostId[]): string {
   return `${hostIds.slice(0, NAMED_HOSTS_MAX).join(", ")}${more}`;
 }
 
-/** A new leader starts at index 0 for every member, whatever the member's log holds. */
+/**
+ * Describes how far a member lags. A match index of 0 says nothing about the member's log, because a new leader starts
+ * at 0 for every member.
+ */
 function lagText(match: number): string {
   return match === 0 ? "has not confirmed its log to the leader yet" : `lags at index ${match}`;
 }
@@ -227,7 +231,7 @@ export function shortageText({ placed, voters, waits }: HostShortage): string {
   return `${placed} of ${counted(voters, "voter")} placed; ${waitsText(waits)}`;
 }
 
-/** Each text follows a number of hosts, as in "3 not admitted". */
+/** Describes why hosts cannot take a replica. Each text follows a number of hosts, as in "3 not admitted". */
 const hostObstacleText = renderer<HostObstacle>({
   taken: "already hold a replica or its data",
   notAdmitted: "not admitted",

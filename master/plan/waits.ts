@@ -1,8 +1,10 @@
 /**
- * Every reason why a shard, an operation or the whole planner waits. docs/internals/masters.md lists what ends each
- * kind, and wait-text.ts has the sentences. Waits that end in the same way share a kind, and differ only in their data.
+ * Defines every reason why a shard, an operation or the whole planner waits. docs/internals/masters.md lists what ends
+ * each kind of wait, and wait-text.ts has the sentences for operators. Waits that end in the same way share a kind, and
+ * differ only in their data.
  *
- * Rules branch on kinds only. A string in a wait is a name, a stored reason, or evidence that is only shown.
+ * The planner's rules branch only on the kind of a wait. The strings in a wait are names, stored reasons, or evidence
+ * for display.
  */
 import type { HostResult, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -20,15 +22,15 @@ interface Replica {
 
 export type Wait = PlannerWait | ShardWait | OperationWait | Finding;
 
-/** Shared by everything that waits for nothing, so that a healthy shard allocates no list. */
+/** A shared empty list of waits, so that a healthy shard allocates no list of its own. */
 export const NO_WAITS: readonly Wait[] = [];
 
-/** Stops or limits all changes. */
+/** A condition that stops or limits all changes by the planner, such as a large outage or a paused scheduler. */
 export type Restraint = ModeReason | Case<"observeOnly" | "paused", { reason: string }>;
 
 type PlannerWait =
   | Restraint
-  /** `max`: the limit that applies now. `usualMax`: the one that is set. */
+  /** Repairs are queued behind a limit. `max` is the limit that applies now, and `usualMax` is the configured limit. */
   | Case<
       "backlog",
       {
@@ -51,7 +53,10 @@ type PlannerWait =
 
 export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
 export type Hold = Case<"held", { reason: string }>;
-/** `blocked` is the operation that cannot be opened. It is undefined if a step of an open operation waits. */
+/**
+ * A wait because a membership change would endanger the quorum. `blocked` is the operation that cannot be opened. It is
+ * undefined if a step of an open operation waits.
+ */
 export type GuardWait = Case<"quorumGuard", { obstacle: GuardObstacle; blocked?: "add" | { remove: ReplicaId } }>;
 
 type ShardWait =
@@ -85,7 +90,7 @@ type OperationWait =
   | Case<"newcomerBehind", { replicaId: ReplicaId }>
   | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
   | Case<"oldVoterUnheard", Replica>
-  /** `isHopeless`: a majority of them cannot start. */
+  /** `isHopeless` is true if a majority of the initial members cannot start. */
   | Case<"initialMembers", { members: readonly InitialMember[]; isHopeless: boolean }>
   | Case<"lossUnproven", { evidence: string }>
   | Case<"splitPrepare", { awaits: SplitPreparation }>
@@ -93,8 +98,8 @@ type OperationWait =
   | Case<"unknownSplit", { state: UnknownSplit }>;
 
 /**
- * A note that is shown among the waits, but delays nothing. A `wanted` finding gives the reason for the operation that
- * the following wait delays.
+ * A note that is shown among the waits, but delays nothing. A `wanted` finding says why an operation is needed, and the
+ * next wait in the list says what delays that operation.
  */
 type Finding = Case<
   "finding",
@@ -153,7 +158,7 @@ export type UnknownSplit =
   | Case<"noKeyspace" | "notRecorded", { children: readonly ShardId[] }>
   | Case<"childMissing", { children: readonly ShardId[]; shardId: ShardId }>;
 
-/** Why balancing leaves a shard alone. */
+/** Why balancing must skip a shard: an operator's hold, or a `balance` placement rule. */
 export type HeldBack = Hold | Case<"balanceRule", { balance: "off" | "planner" }>;
 
 export type BalanceObstacle =
@@ -208,7 +213,7 @@ export type LeadObstacle =
   | Case<"rule", { filters: string }>
   | Case<"diskFull" | "noVoter" | "chosenLately" | "justLeft" | "transferLimit">;
 
-/** A step towards a placement of the planner module that is not taken. */
+/** A step that the operator's custom planner module asks for, with the reason why it is not taken. */
 export type ModuleStep =
   | Case<"count", { role: string; wanted: number; members: number }>
   | Case<"move", { hostId: HostId; obstacle: MoveObstacle }>
@@ -228,8 +233,9 @@ export type SplitObstacle =
   | Case<"lowRoom", { shardId: ShardId; hostId: HostId; resource: ResourceName }>
   | Case<"hostSplitting", { shardId: ShardId; hostId: HostId }>
   /**
-   * The pause needs the operator's consent: `--allow-pause` on the same request (`longPause`), or a manual split in a
-   * keyspace with `auto` (`oversized`).
+   * The split would pause the shard for so long that an operator must consent. For `longPause`, the operator repeats
+   * the request with `--allow-pause`. For `oversized`, in a keyspace with `auto`, the operator splits the shard
+   * manually.
    */
   | Case<"longPause" | "oversized", { shardId: ShardId; pauseMs: number }>
   | Case<"restrained", { restraints: readonly Restraint[] }>

@@ -8,14 +8,15 @@ import type { PlanContext } from "../context.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import { waitsText, waitText } from "../wait-text.js";
 
-/** A shard with a leader at its confirmed membership. */
+/** The facts about a shard whose leader reports the confirmed membership. */
 export interface LedShard extends ShardFacts {
   readonly leader: NonNullable<ShardFacts["leader"]>;
 }
 
 /**
- * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_WARMING_UP, DL_ERR_OPERATION_OPEN, DL_ERR_SHARD_NOT_READY, or DL_ERR_REJECTED
- * if the masters are paused or the shard is held.
+ * Returns the shard's facts if an admin request may change the shard now. Otherwise throws DL_ERR_SHARD_NOT_FOUND,
+ * DL_ERR_WARMING_UP, DL_ERR_OPERATION_OPEN or DL_ERR_SHARD_NOT_READY, or DL_ERR_REJECTED if the masters are paused or
+ * the shard is on hold.
  */
 export function changeable(ctx: PlanContext, shardId: ShardId): LedShard {
   const { db, detector } = ctx.view;

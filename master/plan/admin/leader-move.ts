@@ -20,14 +20,17 @@ import type { LeadObstacle } from "../waits.js";
 import { changeable, type LedShard } from "./changeable.js";
 
 export interface AcceptedLeader {
-  /** The member on the named host. */
+  /** The id of the member on the host that the operator named. */
   readonly replicaId: ReplicaId;
   /** True if the member is the leader already. */
   readonly leads: boolean;
   readonly lines: readonly string[];
 }
 
-/** Throws the errors of `changeable`, and DL_ERR_UNSAFE if the replica on this host must not lead. */
+/**
+ * Validates an operator's request to move the shard's leadership to this host. Throws the errors of `changeable`, and
+ * DL_ERR_UNSAFE if the replica on this host must not lead.
+ */
 export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeader {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const facts = changeable(ctx, shardId);
@@ -50,7 +53,7 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
       `replica ${replicaId} on ${hostId} cannot become the leader: ${leadObstacleText(why)}`,
     );
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
-  // The check may end at any moment, so this is no reason to reject the request.
+  // The replica's integrity check after a crash may finish at any moment, so warn instead of rejecting the request.
   const warning = `warning: replica ${replicaId} is not checked yet after a crash, and gives the leadership away until it is`;
   return { replicaId, leads: false, lines: target.unchecked === true ? [line, warning] : [line] };
 }
@@ -71,7 +74,10 @@ export function whyNotLead(ctx: PlanContext, facts: LedShard, target: MemberFact
   return { kind: "rule", filters: filterText(rule) };
 }
 
-/** Covers the rows of the eligibility table that forbid an admin request. */
+/**
+ * Converts a concern into the obstacle that is shown to the operator. It covers the rows of `LEADER_ELIGIBILITY` that
+ * forbid an admin request.
+ */
 function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeadObstacle {
   const { hostId, condition, match, trouble } = member;
   if (concern === "notLive" || concern === "unconfirmed") return { kind: "notLive", condition, match };
@@ -109,7 +115,7 @@ export function transferRequestedLeaders(ctx: PlanContext): Ordered {
   return { actions, notDone };
 }
 
-/** Undefined if the shard is deleted, held, or without a leader. */
+/** Returns the shard's facts, or undefined if the shard is deleted, is on hold, or has no leader. */
 export function ledShard(ctx: PlanContext, shardId: ShardId): LedShard | undefined {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Moves shards with the rule `balance=planner` towards the placements of the operator's planner module, one replica or
- * leadership at a time. The status of a shard says why a step is not taken.
+ * Moves shards with the rule `balance=planner` towards the placements that the operator's custom planner module has
+ * returned, one replica or leadership at a time. The status of a shard says why a step is not taken.
  *
  * Invariants: each step must pass the same checks as an admin request, and stay within the limits of balancing. Only
  * healthy shards move, and the numbers of members never change. A replica or leadership does not return to a host
@@ -61,7 +61,7 @@ export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardSta
   return actions;
 }
 
-/** This is a generator, because computing a step already counts it against the limits. */
+/** Yields the possible steps for a shard. It is lazy, because computing a step already counts it against the limits. */
 function* stepsOf(ctx: PlanContext, facts: LedShard, wanted: ShardPlacement): Generator<Step> {
   const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
   yield move(ctx, facts, { name: "voter", members: facts.voters, hostIds: wanted.voters, why });
@@ -86,7 +86,8 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
   const leaving = members.filter((m) => !hostIds.includes(m.hostId));
   const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
   let refusal: Step;
-  // Tries every pair, because a strict rule may allow a host only in exchange for the member of the same zone.
+  // Try every pair of new host and old member, because a strict `vary` rule may allow a host only in exchange for the
+  // member in the same zone.
   for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
     for (const oldMember of leaving) {
       const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyForbidden(ctx, facts, oldMember, host);

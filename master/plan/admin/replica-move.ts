@@ -1,7 +1,7 @@
 /**
- * Checks and builds the move of one replica to a host that an operator names. The operation is the one that balancing
- * uses: each step is guarded, a new leading master continues it, and afterwards balancing leaves the shard alone for a
- * while and never brings it back to the old host.
+ * Validates and builds the move of one replica to a host that an operator names. The move uses the same operation as
+ * balancing: each step is checked against the quorum, and a new leading master continues it. Afterwards, balancing
+ * skips the shard for a while, and never moves it back to the old host.
  *
  * Invariant: a move that breaks a placement rule is refused, because the planner would revert it.
  */
@@ -25,25 +25,29 @@ export interface MoveRequest {
   readonly shardId: ShardId;
   readonly from: HostId;
   readonly to: HostId;
-  /** Reason and author, for the history. */
+  /** The reason for the move and who requested it, for the operation's history. */
   readonly why: string;
 }
 
 export interface AcceptedMove {
   readonly replicaId: ReplicaId;
-  /** The open operation that already does the move; 0 = none. */
+  /** The id of the open operation that is already carrying out this move; 0 if there is none. */
   readonly operationId: number;
-  /** Opens the operation. Undefined for a repeated request, whose move is already in progress or done. */
+  /** The command that opens the operation. Undefined for a repeated request, whose move is in progress or done. */
   readonly command: Command | undefined;
   /** Description of what will happen. */
   readonly lines: readonly string[];
-  /** Why the new host is worse, so that balancing reverts the move after a while. Empty = it is not worse. */
+  /**
+   * Why the new host is worse than the old host, so that balancing will revert the move after a while. Empty if it is
+   * not worse.
+   */
   readonly against: string;
 }
 
 /**
- * Throws the errors of `changeable`, DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and
- * DL_ERR_UNSAFE if the quorum, the placement rules or the new host forbid the move.
+ * Validates an operator's request to move a replica, and builds the command for it. Throws the errors of `changeable`,
+ * DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and DL_ERR_UNSAFE if the quorum, the
+ * placement rules or the new host forbid the move.
  */
 export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
   const { shardId, from, to, why } = order;
@@ -129,7 +133,10 @@ export function whyForbidden(
     : undefined;
 }
 
-/** True if the non-voting member fills a slot of the rules on the new host, and leaves none empty. */
+/**
+ * True if the placement rules still want the non-voting member on the new host: after the move, no more of the wanted
+ * non-voting members are missing than before.
+ */
 function isWantedThere(
   ctx: PlanContext,
   facts: ShardFacts,
@@ -141,7 +148,10 @@ function isWantedThere(
   return matchNonVoterSlots(ctx, shard, { ...membership, nonVotings }).missing.length <= nonVoterSlots.missing.length;
 }
 
-/** Returns an empty string if the move leaves the shard spread over machines, zones and labels as well as before. */
+/**
+ * Returns why the move may be reverted later. Returns "" if the move leaves the shard spread over machines, zones and
+ * labels as well as before.
+ */
 function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, { hostId }: HostRecord): string {
   const { spec } = facts.shard;
   const { balance } = ctx.rules(spec);
@@ -165,7 +175,7 @@ export function openMove(
 ): Extract<Command, { readonly kind: "openOperation" }> {
   const { shardId, dataSets } = shard;
   const { replicaId, hostId, role } = oldMember;
-  // A non-voting member on that host has the data already.
+  // If the target host has a non-voting member, reuse that member, because it has the data already.
   const [member] = nonVotings.filter((one) => one.hostId === host.hostId);
   const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";

@@ -1,16 +1,16 @@
-/** The counts and tolerances of balancing. */
+/** The replica counts that balancing compares, and the differences between hosts that it tolerates. */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, MasterView, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { Imbalance } from "../waits.js";
 
-/** Two hosts may always differ by this share of the mean. */
+/** The counts of two hosts may always differ by this fraction of the mean count per host. */
 export const TOLERATED_SHARE = 0.05;
 
 /**
- * The difference in replicas that balancing accepts between two hosts, and the difference in leaders that the relief of
- * hot shards may cause. A keyspace with automatic shards may have only one for each host, and then a difference of 2
- * would leave hosts without work.
+ * Returns the difference in replicas that balancing accepts between two hosts. It is also the difference in leaders
+ * that moving hot shards may cause. The minimum is normally 2. It is 1 if a keyspace has `--shards auto`, because such
+ * a keyspace may have only one shard per host, and a difference of 2 would leave hosts idle.
  */
 export function toleranceOf({ view }: PlanContext, mean: number): number {
   const hasAutoShards = [...view.db.keyspaces.values()].some(({ growth }) => growth?.wanted === "auto");
@@ -34,8 +34,9 @@ export function extremesOf(counts: ReadonlyMap<HostId, number>, tolerance: numbe
 }
 
 /**
- * Balancing spreads each group of shards by itself, because the shards of one group tend to have a similar load. A group
- * is a keyspace, or the other shards of an app. Returns a function that names the group of a shard.
+ * Returns a function that names the balancing group of a shard. A group is a keyspace, or all shards of an app that
+ * belong to no keyspace. Balancing spreads each group separately, because the shards of one group tend to have a
+ * similar load.
  */
 export function groupNamer({ keyspaces }: MasterView): (shard: ShardRecord) => string {
   const names = new Map<ShardId, string>();

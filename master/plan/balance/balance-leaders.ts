@@ -1,14 +1,16 @@
 /**
- * The leader balancer. It compares the actual leaders with the desired ones, and does not ask how a difference arose. A
- * transfer copies no data, so it does not wait for a calm cluster either. Where aims conflict, this order decides:
+ * The leader balancer. It compares the actual leaders with the desired ones, regardless of how a difference arose. A
+ * leadership transfer copies no data, so the balancer does not wait until all hosts have been healthy for a while, as
+ * replica moves do. Where its goals conflict, they have this priority:
  *
  * 1. An operator's choice of a leader stays (leader-round.ts).
  * 2. Leaders follow their placement rules, as far as healthy hosts (../eligibility.ts) allow.
  * 3. Hot shards leave busy hosts, and do not return (hot-shards.ts).
  * 4. All hosts lead equally many shards (even-leaders.ts).
- * 5. The same holds for each keyspace, and for the other shards of each app.
+ * 5. All hosts lead equally many shards of each keyspace, and of each app's shards outside of keyspaces.
  *
- * It works in rounds. A round begins only when the reports show the result of the previous one.
+ * The balancer runs in rounds, each of which requests a batch of transfers. A round begins only when the reports show
+ * the result of the previous round.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
@@ -23,9 +25,12 @@ import { relieveHotHosts, type StuckShard } from "./hot-shards.js";
 import { isInFlight, reviewTransfers } from "./leader-backoff.js";
 import { LeaderRound } from "./leader-round.js";
 
-/** The pause after a round with transfers, and after one without. The time per shard bounds the CPU use of rounds. */
+/**
+ * The pause after a round that requested transfers (`active`), and after a round that did not (`idle`). The pause is at
+ * least `msPerShard` times the number of shards, which bounds the CPU use of balancing.
+ */
 const PAUSE = { active: { ms: 200, msPerShard: 0.01 }, idle: { ms: 1_000, msPerShard: 0.05 } };
-/** `plan` explains at most this many uneven groups, and as many hosts that get no leaders. */
+/** The plan explains at most this many uneven groups of shards, and at most this many hosts that get no leaders. */
 const EXPLAINED_MAX = 4;
 
 export interface LeaderBalance {
@@ -33,7 +38,10 @@ export interface LeaderBalance {
   readonly stuck?: StuckShard | undefined;
 }
 
-/** Leaves the reasons for the imbalances that remain in `ctx.memory.leaderBalance`. */
+/**
+ * Runs one round of leader balancing, if one is due. The reasons for the remaining imbalances are stored in
+ * `ctx.memory.leaderBalance`.
+ */
 export function* balanceLeaders(ctx: PlanContext): Sliced<LeaderBalance> {
   const { memory, view } = ctx;
   const last = memory.leaderBalance;
@@ -83,14 +91,14 @@ function whyStopped({ view }: PlanContext): "window" | "hostsFailing" | undefine
 function* improve(round: LeaderRound, isHot: boolean): Sliced<StuckShard | undefined> {
   yield* followRules(round);
   const groups = [...round.groups.values()];
-  // If searches are cut short, each round must begin with another group.
+  // Rotate the groups randomly. Otherwise, if a limit cuts every round short, the last groups would never be balanced.
   groups.push(...groups.splice(0, round.ctx.pick(0, Math.max(1, groups.length))));
   for (const tallies of [[round.total], groups]) {
-    // Single transfers come first, because a chain interrupts more shards for the same gain.
+    // Try single transfers first, because a chain of transfers interrupts more shards for the same gain.
     for (const lengthMax of [1, Number.POSITIVE_INFINITY])
       for (const tally of tallies) yield* evenOut(round, tally, lengthMax);
   }
-  // The load in the reports does not show the effect of this round's transfers yet.
+  // Move hot shards only in a round without other transfers, because the reported load does not reflect those yet.
   return isHot && round.actions.length === 0 ? yield* relieveHotHosts(round) : undefined;
 }
 
@@ -108,7 +116,7 @@ function* followRules(round: LeaderRound): Sliced<void> {
 
 function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>): Wait[] {
   const { ctx, total, groups, receivers } = round;
-  // Rules may keep a host from leading any of its shards, which is an imbalance too.
+  // Include hosts that have replicas but that placement rules keep from leading any shard. That is an imbalance too.
   for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
   return [total, ...(groups.size > 1 ? groups.values() : [])]
     .flatMap(({ name, counts, tolerance, obstacles }): Wait[] => {
@@ -119,13 +127,15 @@ function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>)
     .slice(0, EXPLAINED_MAX);
 }
 
-/** Names the running hosts that have replicas but less than their share of the leaders, and may not get more. */
+/**
+ * Explains why running hosts that have replicas, but fewer than their share of the leaders, may not get more leaders.
+ */
 function explainHosts({ ctx, total, receivers }: LeaderRound): Wait[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
     const concern = hostObstacle(ctx, hostId, "balance");
     if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";
     if (concern === "hostCrashed" || concern === "hostNew" || concern === "diskFull") return concern;
-    // The other causes are the operator's own doing, or have a line of their own.
+    // No explanation is needed if the operator has taken the host out of use, or if the cause is reported elsewhere.
     return concern === "hostEvacuated" || concern === "hostSlow" || !ctx.current.has(hostId) ? undefined : "unhealthy";
   };
   return ctx.hosts

@@ -22,14 +22,17 @@ import { ReplicaRound } from "./even-replicas.js";
 import type { StuckShard } from "./hot-shards.js";
 import { factsIfMovable, inUse, type Moved, mayBalance, recentMoves, startMove } from "./moves.js";
 
-/** Maximum number of shards per round that are checked for better places. */
+/** The maximum number of shards that one round of balancing checks for better hosts. */
 const PATROL_MAX = 4_000;
-/** Small shards move within a second or two, so the usual pause between rounds would leave the hosts idle. */
+/**
+ * The pause between balancing rounds while small shards are moving. They move within a second or two, so the usual
+ * pause would leave the hosts idle.
+ */
 const SMALL_MOVES_PAUSE_MS = 500;
 
 /**
- * Leaves the reasons for an imbalance that remains in `ctx.memory.replicaWaits`. `isBusy`: repairs or splits are in
- * progress, or wait for a limit.
+ * Plans the replica moves of one balancing round, if one is due. The reasons for a remaining imbalance are stored in
+ * `ctx.memory.replicaWaits`. `isBusy` is true if repairs or splits are in progress, or are queued behind a limit.
  */
 export function* balanceReplicas(ctx: PlanContext, isBusy: boolean, stuck?: StuckShard): Sliced<PlannedAction[]> {
   const { memory, view } = ctx;
@@ -61,8 +64,9 @@ export function* balanceReplicas(ctx: PlanContext, isBusy: boolean, stuck?: Stuc
 }
 
 /**
- * No replica moves while a host with members is missing, because its return would undo the moves. That ends when the host
- * is down: its replicas are then replaced, or cannot be.
+ * Returns why replica balancing must wait, or undefined if it may run. No replica moves while a host with members is
+ * missing, because the host's return would undo the moves. That wait ends when the host is down: its replicas are then
+ * either replaced, or cannot be replaced.
  */
 function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefined {
   if (isBusy) return { kind: "repairs" };
@@ -91,7 +95,10 @@ function* improveSpread(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, a
   }
 }
 
-/** The crowded ones of the shards that this pass checks, in table order. It visits only their ids. */
+/**
+ * Returns the shards that may be badly spread, sorted by `compareInTable`. With many shards, each round checks only
+ * every n-th id, starting at an offset that depends on the seed.
+ */
 function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
   const { shards, nextShardId } = ctx.view.db;
   const parts = Math.max(1, Math.ceil(shards.size / PATROL_MAX));
@@ -104,7 +111,9 @@ function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
   return found.sort(compareInTable);
 }
 
-/** A cheap first check: a voter shares a failure domain with another one, or may break a placement rule. */
+/**
+ * A cheap first check. True if two voters of the shard share a failure domain, or a voter may break a placement rule.
+ */
 function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: ReadonlyMap<HostId, HostRecord>): boolean {
   if (shard?.confirmed === undefined) return false;
   const { spec, confirmed } = shard;
@@ -128,7 +137,8 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
     const cost = spreadCost(ctx, about, oldMember.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
-    // The only better host may have a non-voting member. It becomes the voter, and a repair adds another one.
+    // The only better host may already have a non-voting member. That member then becomes the voter, and a repair adds
+    // a new non-voting member elsewhere.
     for (const place of [
       "place" in placement ? placement.place : undefined,
       chooseNonVoterToPromote(ctx, facts, oldMember),
@@ -148,7 +158,10 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
   return undefined;
 }
 
-/** The new host can lead the shard afterwards. The numbers of replicas stay even. */
+/**
+ * Moves a follower of a hot shard to a less busy host, so that this host can lead the shard afterwards. The move is
+ * made only if the hosts' numbers of replicas stay within the tolerance.
+ */
 function moveFollowerOfHotShard(ctx: PlanContext, hosts: readonly HostRecord[], stuck: StuckShard): PlannedAction[] {
   const moved = recentMoves(ctx).get(stuck.shard.shardId);
   // A move changes the load only after it is done and the new host leads the shard, so the next move waits.

@@ -1,4 +1,7 @@
-/** Measures how many moves for balance are repeated soon. A high share shows that balancing does not settle. */
+/**
+ * Measures thrashing: how many moves are soon followed by another move of the same shard. A high share shows that
+ * balancing does not converge.
+ */
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterView } from "../../db/index.js";
 
@@ -7,7 +10,7 @@ const LATELY_MS = 3_600_000;
 export interface Thrash {
   /** Number of completed moves in the history of operations. */
   readonly moves: number;
-  /** Number of those whose shard had been moved less than an hour before. */
+  /** How many of these moves concerned a shard that had been moved less than an hour before. */
   readonly again: number;
 }
 

@@ -1,17 +1,20 @@
-/** Estimates the CPU use of each shard, and of each host after the transfers of a round. Percentages are of one core. */
+/**
+ * Estimates the CPU use of each shard, and of each host after the leadership transfers that the current balancing round
+ * has planned. Percentages refer to one core.
+ */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import type { LedShard } from "./leader-tally.js";
 
-/** Two hosts are uneven from this difference in CPU use on. */
+/** The load of two hosts counts as uneven if their CPU use differs by at least this much. */
 const CPU_GAP_PERCENT = 30;
-/** A shard is hot from the first load on, and idle below the second. */
+/** A shard counts as hot if its CPU use is at least `HOT_PERCENT`, and as idle if it is below `IDLE_PERCENT`. */
 export const HOT_PERCENT = 5;
 const IDLE_PERCENT = 0.5;
-/** A shard moves only if it causes at most this part of the difference between the hosts. */
+/** A shard moves only if its CPU use is at most this fraction of the difference between the two hosts. */
 const GAP_SHARE_MAX = 0.75;
 
-/** A host that reports no CPU use is left out. */
+/** True if the CPU use of the hosts differs by `CPU_GAP_PERCENT` or more. Hosts that report no CPU use are ignored. */
 export function isCpuUneven({ view }: PlanContext, hostIds: readonly HostId[]): boolean {
   const known = hostIds.flatMap((hostId) => view.reports.of(hostId)?.load.cpuPercent || []);
   return Math.max(...known) - Math.min(...known) >= CPU_GAP_PERCENT;
@@ -37,13 +40,15 @@ export class CpuLoads {
     this.#added.set(to, (this.#added.get(to) ?? 0) + this.percentOf(led));
   }
 
-  /** The CPU use of the leader's host is divided among its shards by their request rates. */
+  /**
+   * Estimates the shard's CPU use, by dividing its leader's host's CPU use among the shards led there by request rate.
+   */
   percentOf(led: LedShard): number {
     const [{ hostId }, requests] = [led.leader, requestsOf(led)];
     return requests === 0 ? 0 : (this.#reported(hostId) * requests) / (this.#requests.get(hostId) ?? requests);
   }
 
-  /** The hosts that should lead this shard instead, the least busy first. */
+  /** Returns the hosts that are so much less busy that they should lead this shard instead, the least busy first. */
   coolerHosts(led: LedShard): HostId[] {
     const limit = this.#expected(led.leader.hostId) - Math.max(CPU_GAP_PERCENT, this.percentOf(led) / GAP_SHARE_MAX);
     const cooler = [...this.#receivers].filter(
@@ -52,7 +57,7 @@ export class CpuLoads {
     return cooler.sort((a, b) => this.#expected(a) - this.#expected(b));
   }
 
-  /** True if a transfer that only evens out numbers of leaders would bring load back to a busy host. */
+  /** True if this transfer, which would only even out the numbers of leaders, would bring load back to a busy host. */
   wouldUndoRelief(led: LedShard, to: HostId): boolean {
     const { memory } = this.#ctx;
     const { hostId, info } = led.leader;
@@ -62,8 +67,9 @@ export class CpuLoads {
     const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];
     if (percent < IDLE_PERCENT || there <= here) return false;
     if (percent >= HOT_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
-    // On a slower machine the shard would cost more than estimated. So a host that needed relief takes no load from a less
-    // busy host, for as long as the numbers of leaders would give it some.
+    // On a slower machine the shard would cost more than estimated. So a host from which a hot shard was moved away
+    // takes no load from a less busy host. That cooldown is renewed for as long as balancing keeps trying to give it
+    // such load.
     const relieved = ["hostRelieved", to, this.#ctx.host(to)?.returnedMs] as const;
     if (memory.isCooling(relieved)) memory.startCooldown(relieved);
     return memory.isCooling(relieved);
@@ -78,7 +84,10 @@ export class CpuLoads {
   }
 }
 
-/** If a host measures no loads, all its shards count the same. */
+/**
+ * Returns the shard's requests per second. It is 1 if the leader's host reports no load, so that all its shards count
+ * the same.
+ */
 export function requestsOf({ leader: { info } }: LedShard): number {
   return info.load === undefined ? 1 : info.load.writesPerSecond + info.load.readsPerSecond;
 }

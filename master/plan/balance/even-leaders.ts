@@ -1,10 +1,11 @@
 /**
- * Evens out one tally of leaders, by transfers and chains of transfers. A chain is needed if the host with too many
- * leaders shares no shard with the host that has too few: A passes a leader to B, and B passes another one to C.
+ * Evens out the hosts' leader counts in one tally, which covers either all shards (the total) or one group of shards,
+ * such as a keyspace. It uses single transfers and chains of transfers. A chain is needed if the host with too many
+ * leaders shares no shard with the host that has too few: A passes a leader to B, and B passes another leader to C.
  *
- * A chain that evens out a group also changes the totals of its two ends. If that would make the total less even, the
- * chain continues through other groups until it is back at its first host. The simplest case is a swap: A passes a leader
- * of one keyspace to B, and B returns a leader of another keyspace.
+ * A chain that evens out a group also changes the total counts of its first and last host. If that would make the total
+ * less even, the chain continues through other groups until it is back at its first host. The simplest case is a swap:
+ * A passes a leader of one keyspace to B, and B returns a leader of another keyspace.
  *
  * Invariant: a chain for a group makes neither the total nor another group less even. So the transfers come to an end.
  */
@@ -13,21 +14,28 @@ import type { HostId } from "../../../shared/types/ids.js";
 import type { LeaderRound } from "./leader-round.js";
 import type { LeaderTally, LedShard } from "./leader-tally.js";
 
-/** Bounds the searches of a round to a few times the work of counting the leaders, because repairs wait for the plan. */
+/**
+ * Limits the searches of a balancing round to a few times the cost of counting the leaders, because repairs have to
+ * wait until the plan is complete.
+ */
 const SEARCH_STEPS_MAX = { base: 200_000, perShard: 10 };
 
 type Chain = readonly { readonly led: LedShard; readonly to: HostId }[];
 
-/** The end of an unfinished chain: `hostId` has to pass on one leader of `tally`. */
+/**
+ * The end of an unfinished chain of transfers: `hostId` still has to pass on the leadership of one shard in `tally`.
+ */
 interface OpenEnd {
   readonly chain: Chain;
   readonly hostId: HostId;
   readonly tally: LeaderTally;
-  /** A host may keep that leader if its count is below this. */
+  /**
+   * The host that receives this leadership may keep it, instead of passing one on, if its count is below this value.
+   */
   readonly keepsBelow: number;
 }
 
-/** Takes leaders from the host with the most, until no chain of up to `lengthMax` transfers helps. */
+/** Transfers leaderships away from the hosts with the most, until no chain of up to `lengthMax` transfers helps. */
 export function* evenOut(round: LeaderRound, tally: LeaderTally, lengthMax: number): Sliced<void> {
   const stepsMax = SEARCH_STEPS_MAX.base + SEARCH_STEPS_MAX.perShard * round.ctx.view.db.shards.size;
   const donors = new Set(tally.counts.keys());
@@ -45,15 +53,23 @@ export function* evenOut(round: LeaderRound, tally: LeaderTally, lengthMax: numb
   }
 }
 
-/** A breadth-first search for the shortest chain that takes a leader from one host, and evens out the tally. */
+/**
+ * A breadth-first search for the shortest chain of transfers that takes one leadership from the start host, and makes
+ * the tally more even.
+ */
 class ChainSearch {
   readonly #round: LeaderRound;
   readonly #tally: LeaderTally;
   readonly #start: HostId;
   readonly #queue: OpenEnd[];
-  /** The highest `keepsBelow` with which a leader of each tally has reached each host. */
+  /**
+   * The visited set of the search: for each tally and host, the highest `keepsBelow` of a chain that has reached it.
+   */
   readonly #reached = new Map<LeaderTally, Map<HostId, number>>();
-  /** The hosts at which a chain has left a leader, and those from which a chain has continued in another group. */
+  /**
+   * `#keepers` are the hosts at which a chain has ended within a group, by letting the host keep the leadership.
+   * `#givers` are the hosts from which a chain has continued with a shard of another group.
+   */
   readonly #keepers = new Set<HostId>();
   readonly #givers = new Set<HostId>();
   #lowestKeeperTotal = Number.POSITIVE_INFINITY;
@@ -83,8 +99,9 @@ class ChainSearch {
   }
 
   /**
-   * Must follow a search without a length limit that has failed. A host that it has reached has no more leaders than the
-   * start, and no other routes. So a search from there would fail too, unless a chain can return to that host.
+   * Removes the hosts from `donors` from which a search would fail too. Call it only after a search without a length
+   * limit has failed. A host that this search has reached has no more leaders than the start host, and can reach no
+   * further hosts. So a search from there is hopeless, unless a chain can return to that host.
    */
   dropHopeless(donors: Set<HostId>): void {
     for (const hostId of this.#reached.get(this.#tally)?.keys() ?? []) {
@@ -92,7 +109,10 @@ class ChainSearch {
     }
   }
 
-  /** The first transfer of a chain prefers the host with the fewest leaders. */
+  /**
+   * Returns the hosts to which the chain can continue. For its first transfer, those with the fewest leaders come
+   * first.
+   */
   #targetsOf({ chain, tally, hostId }: OpenEnd): HostId[] {
     const { total } = this.#round;
     const targets = [...tally.routesFrom(hostId).keys()];
@@ -106,7 +126,10 @@ class ChainSearch {
     return this.#tally === total || last === this.#start || total.count(last) < total.harmlessBelow(this.#start);
   }
 
-  /** Undefined if no leader can go to that host, or if an earlier chain has got there on terms that are as good. */
+  /**
+   * Extends the chain by a transfer to `to`. Returns undefined if no leadership can go to that host, or if an earlier
+   * chain has reached it with a `keepsBelow` that is at least as high.
+   */
   #extend({ chain, tally, hostId, keepsBelow }: OpenEnd, to: HostId): Chain | undefined {
     const round = this.#round;
     const reached = this.#reached.get(tally) ?? new Map<HostId, number>();
@@ -122,11 +145,14 @@ class ChainSearch {
     return [...chain, { led, to }];
   }
 
-  /** The keeper has one leader too many in total. It passes one on, or a host with a higher total does so instead. */
+  /**
+   * Continues a chain that has evened out its group, but has left `keeper` with one leader too many in total. Either
+   * the keeper or a host with a higher total must now pass on a leadership of some group.
+   */
   #continueInOtherGroups(chain: Chain, keeper: HostId): void {
     const { total, groups } = this.#round;
     this.#keepers.add(keeper);
-    // An earlier keeper with a total as low has already tried all these hosts.
+    // Skip the other hosts if an earlier keeper had a total at least as low, because it has already tried all of them.
     const others = total.count(keeper) < this.#lowestKeeperTotal ? [...total.counts.keys()] : [];
     this.#lowestKeeperTotal = Math.min(this.#lowestKeeperTotal, total.count(keeper));
     for (const hostId of [keeper, ...others.filter((other) => total.count(keeper) < total.harmlessBelow(other))]) {

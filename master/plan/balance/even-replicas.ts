@@ -2,9 +2,9 @@
  * Moves replicas from hosts with many to hosts with few, until no two hosts that can exchange a replica differ by more
  * than the tolerance. Open moves count as done.
  *
- * The emptiest hosts are often no targets for the fullest ones, because a shard must stay spread over its zones and
- * machines. Trying all pairs would be too slow for hundreds of hosts. So each host is compared with the emptiest hosts of
- * three classes: those with the same labels, the others of its zone, and the rest.
+ * The emptiest hosts often cannot take replicas from the fullest hosts, because a shard must stay spread over its zones
+ * and machines. Trying all pairs would be too slow for hundreds of hosts. So each host is compared with the emptiest
+ * hosts of three classes: the hosts with the same labels, the other hosts in its zone, and all remaining hosts.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -19,12 +19,18 @@ import type { ReplicaBalanceObstacle, Wait } from "../waits.js";
 import { extremesOf, groupNamer, replicaCounts } from "./balance-counts.js";
 import { factsIfMovable, type Moved, mayBalance, startMove } from "./moves.js";
 
-/** Limits of the search for one move: targets in each class, and shards for each target. */
+/** The search for one move tries at most `TARGETS_MAX` hosts of each class, and `SHARDS_TRIED_MAX` shards per host. */
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
-/** When a move is possible, this many shards of as many groups are tried for one that spreads its group. */
+/**
+ * Once some move is possible, the search looks for a shard whose move also evens out its group (see `groupNamer`). It
+ * tries this many groups, and this many shards of each.
+ */
 const GROUP_TRIES = 8;
-/** A pair of hosts without a possible move is skipped for this long for each host, because larger clusters have more pairs. */
+/**
+ * If no move is possible between two hosts, the pair is skipped for this time multiplied by the number of hosts,
+ * because larger clusters have more pairs to try.
+ */
 const SKIP_MS_PER_HOST = 1_000;
 const EXPLAINED_MAX = 4;
 
@@ -56,7 +62,8 @@ export class ReplicaRound {
     const labelsOf = sharedLabels(this.#hosts);
     const byCount = (a: HostRecord, b: HostRecord): number => this.#count(a) - this.#count(b);
     const sources = [...this.#hosts].sort(byCount);
-    // A replica that left a full disk must not return because the host has few replicas now.
+    // Exclude hosts whose disk is fairly full. Otherwise replicas that left a full disk would return, because the host
+    // now has few replicas.
     const targets = sources.filter(({ hostId }) => !this.#ctx.capacity.isAbove(hostId, DISK, "balance"));
     for (let from = sources.at(-1); from !== undefined; from = sources.at(-1)) {
       const action = yield* this.#moveFrom(from, this.#chooseTargets(from, targets, labelsOf));
@@ -67,7 +74,10 @@ export class ReplicaRound {
     return actions;
   }
 
-  /** Explains the largest difference within each zone or, if the zones are even, the largest of all. */
+  /**
+   * Explains the largest difference in replicas within each zone or, if every zone is even, the largest difference
+   * overall.
+   */
   explain(): Wait[] {
     const zones = [...new Set(this.#hosts.map(zoneOf))].map((zone) =>
       this.#hosts.filter((host) => zoneOf(host) === zone),
@@ -89,7 +99,9 @@ export class ReplicaRound {
     return this.#counts.get(hostId) ?? 0;
   }
 
-  /** `targets` and the result are sorted by their numbers of replicas. */
+  /**
+   * Chooses the hosts to try as targets for a replica of `from`. `targets` and the result are sorted by replica count.
+   */
   #chooseTargets(from: HostRecord, targets: readonly HostRecord[], labelsOf: Map<HostRecord, string>): HostRecord[] {
     const left = { sameLabels: TARGETS_MAX, sameZone: TARGETS_MAX, other: TARGETS_MAX };
     const limit = this.#count(from) - this.#tolerance;
@@ -125,13 +137,19 @@ export class ReplicaRound {
     );
   }
 
-  /** Begins elsewhere each time, or the shards that cannot move would use up the tries of every search. */
+  /**
+   * Returns up to `count` of the shards, starting at a random position. With a fixed start, shards that cannot move
+   * could use up the tries of every search.
+   */
   #takeSome(shardIds: readonly ShardId[], count: number): ShardId[] {
     const start = this.#ctx.pick(shardIds.length, Math.max(1, shardIds.length), Math.floor(this.#ctx.nowMs));
     return [...shardIds.slice(start, start + count), ...shardIds.slice(0, Math.min(start, count))].slice(0, count);
   }
 
-  /** Prefers a follower, because a leader would have to transfer its leadership first. */
+  /**
+   * Finds a shard whose replica can move between the hosts. It prefers a follower, because a leader would have to
+   * transfer its leadership first.
+   */
   #findCandidate(shardIds: readonly ShardId[], from: HostRecord, to: HostRecord): Candidate | undefined {
     let leader: Candidate | undefined;
     for (const shardId of shardIds) {
@@ -143,7 +161,10 @@ export class ReplicaRound {
     return leader;
   }
 
-  /** Begins with the group that is least even between the two hosts, relative to its size. */
+  /**
+   * Finds a movable shard whose move also evens out its group. It begins with the group that is least even between the
+   * two hosts, relative to the group's size.
+   */
   #findSpreadingCandidate(from: HostRecord, to: HostRecord): Candidate | undefined {
     const groups = [...this.#groupsOn(from.hostId)].map(([group, shardIds]) => {
       const there = this.#groupsOn(to.hostId).get(group)?.length ?? 0;
@@ -203,7 +224,10 @@ export class ReplicaRound {
   }
 }
 
-/** A cheap first check, which rules out most moves between zones without deriving the facts of the shard. */
+/**
+ * True if the move does not worsen the shard's spread. This cheap first check rules out most moves between zones
+ * without deriving the facts of the shard.
+ */
 function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: HostId, to: HostId): boolean {
   const voters = [...(confirmed?.voters.values() ?? [])];
   if (voters.includes(to)) return false;

@@ -2,8 +2,8 @@
  * Relieves busy hosts of hot shards. A hot shard gets its leader on a less busy host. If it has no voter there,
  * balance-replicas.ts moves a follower to such a host first.
  *
- * It must terminate:
- * - It acts only on a difference in CPU use that has lasted for `calmMs`, and waits as long again after each round.
+ * These rules make sure that the moves come to an end:
+ * - Shards move only if the difference in CPU use has lasted for `calmMs`, and not again for `calmMs` after that.
  * - A shard moves only if its load is clearly smaller than the difference. So the hosts are closer together afterwards,
  *   and moving it back would not help.
  * - Evening out the numbers of leaders does not bring the load back (`CpuLoads.wouldUndoRelief`).
@@ -18,15 +18,16 @@ import type { LeaderRound } from "./leader-round.js";
 import type { LedShard } from "./leader-tally.js";
 
 /**
- * A shard that moves the other way must have at most this part of the hot shard's requests. Its CPU use would be no
- * measure, because a slow machine would then exchange equal shards with a fast one for ever.
+ * A shard that moves the other way in exchange must have at most this fraction of the hot shard's requests. Requests
+ * are compared instead of CPU use, because a slow machine would otherwise exchange equal shards with a fast machine
+ * forever.
  */
 const EXCHANGE_SHARE_MAX = 0.25;
 
 /** A hot shard that cannot be led on a less busy host, because it has no voter there. */
 export interface StuckShard {
   readonly shard: ShardRecord;
-  /** The least busy first. */
+  /** The hosts that are less busy than the leader's host, the least busy first. */
   readonly coolerHosts: readonly HostId[];
 }
 
@@ -58,8 +59,9 @@ export function* relieveHotHosts(round: LeaderRound): Sliced<StuckShard | undefi
 }
 
 /**
- * If the numbers of leaders would become too uneven, a quiet shard must move the other way. So a host that is busy with
- * something other than its shards does not lose all its leaders.
+ * Transfers the hot shard's leadership to `to`, and returns whether it did. If the numbers of leaders would become too
+ * uneven, a shard with few requests must move the other way. So a host that is busy with something other than its
+ * shards does not lose all its leaders.
  */
 function transferHotShard(round: LeaderRound, led: LedShard, to: HostId): boolean {
   const { ctx, total } = round;

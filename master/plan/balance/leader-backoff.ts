@@ -1,9 +1,10 @@
 /**
- * Watches what becomes of the transfers of leader balancing. A transfer has failed if its target does not lead after
- * `retryMs`, or stops leading within `coolMs` although the masters did not ask for that. The host then gets no leaders for
- * a time that grows with each failure. Otherwise a host that refuses or returns its leaders would interrupt shards for ever.
+ * Checks the results of the leadership transfers that balancing has requested. A transfer has failed if its target does
+ * not lead after `retryMs`, or stops leading within `coolMs` although the masters did not ask for that. The target's
+ * host then gets no leaders for a backoff time that grows with each failure. Otherwise a host that refuses its leaders,
+ * or gives them back, would interrupt shards forever.
  *
- * A restart of the host, or the end of a maintenance, clears its record.
+ * A restart of the host, or the end of its maintenance, clears its backoff.
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
@@ -15,7 +16,10 @@ export function isInFlight(ctx: PlanContext, { shardId, replicaId, atMs }: Leade
   return ctx.nowMs - atMs < ctx.view.config.retryMs && ctx.current.leaderOf(shardId)?.info.replicaId !== replicaId;
 }
 
-/** Returns the backoffs that are still remembered. A host that has failed again within `coolMs` of its last one waits longer. */
+/**
+ * Returns the backoffs that are running or have ended less than `coolMs` ago. Ended backoffs are remembered so that a
+ * host that fails again within that time waits longer.
+ */
 function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderBackoff> {
   const isRemembered = ([hostId, { sinceMs, untilMs }]: readonly [HostId, LeaderBackoff]): boolean =>
     ctx.nowMs < untilMs + ctx.view.config.coolMs && !hasReturnedSince(ctx, hostId, sinceMs);
@@ -34,7 +38,7 @@ export function reviewTransfers(
     const { shardId, hostId, replicaId, atMs } = transfer;
     const [shard, leader] = [db.shards.get(shardId), ctx.current.leaderOf(shardId)];
     if (ctx.nowMs - atMs >= config.coolMs || !eligible.has(hostId) || hasReturnedSince(ctx, hostId, atMs)) continue;
-    // Operations and operators move leaders for reasons of their own.
+    // Stop watching a shard that is changing. Operations and operators also move leaders, which is no failure.
     if (shard?.confirmed?.voters.has(replicaId) !== true || shard.tombstone || ctx.isChanging(shardId)) continue;
     if (leader === undefined || leader.info.replicaId === replicaId) watched.push(transfer);
     else if (!ctx.isLeaderChosen(leader)) recordFailure(ctx, backoffs, transfer);
@@ -51,7 +55,8 @@ function recordFailure(ctx: PlanContext, backoffs: Map<HostId, LeaderBackoff>, t
   const isNew = last === undefined || atMs > last.sinceMs;
   const forMs = isNew ? Math.min(Math.max(retryMs, BACKOFF_FACTOR * lastMs), timing.failCoolMaxMs) : lastMs;
   if (isNew) backoffs.set(hostId, { sinceMs: ctx.nowMs, untilMs: ctx.nowMs + forMs });
-  // The fault may lie with the shard, so the next attempt uses another one if it can.
+  // The fault may lie with the shard instead of the host, so the next transfer to this host uses another shard if it
+  // can.
   ctx.memory.startCooldown(["transferFailed", shardId, hostId, ctx.host(hostId)?.returnedMs], 1.5 * forMs);
 }
 

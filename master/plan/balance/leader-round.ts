@@ -1,6 +1,7 @@
 /**
- * One round of leader balancing: who leads each shard and who else could, and the transfers that the round has requested.
- * All counts treat these transfers as done. A shard is transferred at most once in a round.
+ * The state of one run, or round, of leader balancing: which host leads each shard, which other hosts could lead it,
+ * and the transfers that the round has requested. All counts treat these transfers as done. A shard is transferred at
+ * most once in a round.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
@@ -22,12 +23,12 @@ export class LeaderRound {
   readonly ctx: PlanContext;
   readonly total = new LeaderTally("all shards");
   readonly groups = new Map<string, LeaderTally>();
-  /** The shards whose leader is on a host that their rule does not prefer. */
+  /** The shards whose leader is on a host that does not match the shard's `leader` placement rule. */
   readonly misplaced: LedShard[] = [];
   readonly cpu: CpuLoads;
   readonly actions: PlannedAction[] = [];
   readonly transfers: LeaderTransfer[] = [];
-  /** True once a transfer limit, or the limit of the search, has left work for the next round. */
+  /** True once a limit on transfers or on search steps has been reached, so that the next round must continue. */
   isCutShort = false;
   /** The number of pairs of hosts that searches have examined. */
   searchSteps = 0;
@@ -41,7 +42,10 @@ export class LeaderRound {
     this.cpu = new CpuLoads(ctx, receivers);
   }
 
-  /** Leaders on hosts that are slow or taken out of use are left out, because leader-transfers.ts moves them away. */
+  /**
+   * Counts the leaders of all shards. Leaders on hosts that are slow or taken out of use are left out, because
+   * leader-transfers.ts moves them away.
+   */
   *countLeaders(): Sliced<void> {
     const { ctx } = this;
     const { db } = ctx.view;
@@ -73,7 +77,9 @@ export class LeaderRound {
     if (isMisplaced) this.misplaced.push(led);
   }
 
-  /** True if the voter on that host can take over now. Otherwise the obstacle is recorded for `plan`. */
+  /**
+   * True if the voter on `to` can become the leader now. Otherwise records the obstacle, so that the plan can show it.
+   */
   canTransfer(led: LedShard, to: HostId): boolean {
     if (led.isTransferred) return false;
     const obstacle = this.#findObstacle(led, to);
@@ -92,7 +98,8 @@ export class LeaderRound {
     if (ctx.isLeaderChosen(leader)) return "chosen";
     if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs])) return "failed";
     if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return "changing";
-    // A member that was away may get a snapshot without an operation, and a new term would discard what it has received.
+    // A member that was away may be receiving a snapshot without any operation. A new leader would restart that
+    // transfer.
     if (leader.info.progress.some(({ copy }) => copy !== undefined)) return "changing";
     const facts = this.#facts.get(led) ?? shardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);
@@ -102,8 +109,8 @@ export class LeaderRound {
   }
 
   /**
-   * Chooses which leader `from` passes to `to`: the one that evens out its group the most, and of those the one with the
-   * least load.
+   * Chooses the shard whose leadership `from` passes to `to`. It prefers the shard that evens out its group the most,
+   * and then the shard with the least load.
    */
   chooseShard(tally: LeaderTally, from: HostId, to: HostId, accepts: (led: LedShard) => boolean): LedShard | undefined {
     const shards = tally.routesFrom(from).get(to);

@@ -10,14 +10,17 @@ export interface LedShard {
   /** The leader at the beginning of the round. */
   readonly leader: LeaderClaim;
   readonly group: LeaderTally;
-  /** The hosts of the other voters that may get leaders, without those that would break the shard's rule. */
+  /**
+   * The hosts to which the leadership could move: those of the other voters that may get leaders, except hosts that
+   * would break the shard's `leader` placement rule.
+   */
   readonly targets: readonly HostId[];
   isTransferred: boolean;
 }
 
 export class LeaderTally {
   readonly name: string;
-  /** Has every host that leads one of the shards, or could lead one. */
+  /** The number of leaders on each host. It has an entry for every host that leads one of the shards, or could. */
   readonly counts = new Map<HostId, number>();
   /** Why transfers of these shards had to be skipped. */
   readonly obstacles = new Set<LeaderBalanceObstacle>();
@@ -51,7 +54,9 @@ export class LeaderTally {
     return this.#shardsByHost.get(hostId) ?? [];
   }
 
-  /** The same shards, by the hosts to which they could go. */
+  /**
+   * Returns the shards that the host led at the beginning of the round, grouped by the hosts that could take them over.
+   */
   routesFrom(hostId: HostId): ReadonlyMap<HostId, Set<LedShard>> {
     const known = this.#routes.get(hostId);
     if (known !== undefined) return known;
@@ -73,8 +78,9 @@ export class LeaderTally {
   }
 
   /**
-   * A leader of `from` can go to any host with a count below the result, without making the tally less even. That is so if
-   * the receiver has fewer than `from`, or if both stay within a fixed band around the mean that is as wide as the tolerance.
+   * Returns a threshold: moving a leader from `from` to any host with a lower count does not make the tally less even.
+   * That is the case if the receiver has fewer leaders than `from`, or if both hosts stay within a fixed band around
+   * the mean that is as wide as the tolerance.
    */
   harmlessBelow(from: HostId): number {
     const bandStart = Math.round(this.mean - this.tolerance / 2);

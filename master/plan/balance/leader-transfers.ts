@@ -17,7 +17,7 @@ import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
 import { isFaster } from "./slow-hosts.js";
 
-/** A step waits this many times `retryMs` for a leadership transfer. */
+/** A step that wants the leadership to move first waits for at most this many times `retryMs`. */
 const TRANSFER_RETRIES = 4;
 
 export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
@@ -80,7 +80,10 @@ export function mayAwaitTransfer(ctx: PlanContext, { shard, leader }: ShardFacts
   return !ctx.memory.shard(shard.shardId).hasLasted(purpose, TRANSFER_RETRIES * ctx.view.config.retryMs, epoch);
 }
 
-/** Of the voters that may lead, the one that was chosen before, and otherwise the best one. */
+/**
+ * Chooses the next leader among the voters that may lead. It keeps the choice of the previous pass if possible, and
+ * otherwise takes the best voter.
+ */
 function chooseNextLeader(
   ctx: PlanContext,
   facts: ShardFacts,
@@ -90,7 +93,8 @@ function chooseNextLeader(
   const able = facts.voters.filter((m) => fits(m.hostId) && leaderObstacle(ctx, facts, m, "evacuate") === undefined);
   const rankOf = (m: MemberFacts): number[] => {
     const handicap = leaderHandicap(ctx, facts, m, "evacuate");
-    // A last choice would refuse the leadership or lose it again, so it cannot fulfil the shard's rule for leaders.
+    // A voter that is only a last choice (eligibility.ts) would refuse the leadership or lose it again. So it is not
+    // preferred even if it matches the shard's `leader` placement rule.
     const followsRule = isPreferredLeader(ctx, spec, m.hostId) && handicap < LAST_CHOICE;
     return [Number(!followsRule), handicap, ctx.leaderCount(m.hostId)];
   };

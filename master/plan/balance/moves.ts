@@ -1,4 +1,7 @@
-/** Shared by balancing and relief: which hosts and shards may take part in a move, and the move itself. */
+/**
+ * Helpers for balancing and for moves off nearly full hosts (relief.ts): which hosts and shards may take part in a
+ * move, and how a move is opened.
+ */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../../db/index.js";
 import { openMove } from "../admin/replica-move.js";
@@ -12,13 +15,16 @@ import { guardStep } from "../repair/quorum-guard.js";
 import { hostsHolding, type ShardFacts, shardFacts, stayingHosts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
-/** Hosts that may hold replicas. */
+/** Returns the hosts that are healthy and in service, so that optional moves may give them replicas. */
 export function inUse(ctx: PlanContext): HostRecord[] {
   return ctx.hosts.filter(({ hostId }) => isInUse(ctx, hostId));
 }
 
 export interface Moved {
-  /** The hosts that the shard was moved away from. Balancing does not return it there, so an operator's move lasts. */
+  /**
+   * The hosts that the shard was moved away from. Balancing does not move it back to them, so that an operator's move
+   * is not undone.
+   */
   readonly from: ReadonlySet<HostId>;
   /** True if the shard's last move is too recent for another one. */
   readonly isCooling: boolean;
@@ -28,7 +34,10 @@ export interface Moved {
 export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
-  /** A host that was drained or repaired after a move has to be filled again, with whichever shards it can get. */
+  /**
+   * The hosts that a later drain or repair has taken replicas from. Such a host has to be filled again, so it may also
+   * get back the shards that were once moved away from it.
+   */
   const emptied = new Set<HostId | undefined>();
   for (const operation of db.history.toReversed()) {
     const from = targetOf(operation, "remove")?.hostId;
@@ -36,7 +45,8 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
     if (operation.kind !== "move") continue;
     const entry = moved.get(operation.shardId) ?? { from: new Set(), isCooling: false };
     if (from !== undefined && !emptied.has(from)) entry.from.add(from);
-    // Each failure in a row doubles the pause, so that a move that cannot succeed is not copied again and again.
+    // Each consecutive failure doubles the pause, so that a move that cannot succeed does not copy data again and
+    // again.
     const failures = db.shards.get(operation.shardId)?.failure?.count ?? 0;
     entry.isCooling ||= wallClockMs - operation.updatedAtMs < config.coolMs * 2 ** failures;
     moved.set(operation.shardId, entry);
@@ -44,7 +54,9 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
   return moved;
 }
 
-/** Facts of a shard that is healthy and has no open operation; otherwise undefined. */
+/**
+ * Returns the shard's facts if the shard may be moved: it is healthy and has no open operation. Otherwise undefined.
+ */
 export function factsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.tombstone || ctx.isChanging(shard.shardId)) return undefined;
   if (ctx.heldBack(shard) !== undefined) return undefined;
@@ -71,7 +83,10 @@ export function startMove(ctx: PlanContext, facts: ShardFacts, { oldMember, host
   return commit(command.shardId, command, command.reason);
 }
 
-/** True if the host has room for the member within the mark of optional moves, and the spread gets no worse. */
+/**
+ * True if the member may move to the host: the host stays below the "balance" capacity threshold (resources.ts), and
+ * the shard's spread gets no worse.
+ */
 export function mayGo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
   const { spec, shardId } = facts.shard;
   const about = { spec, role: oldMember.role, staying: stayingHosts(facts, oldMember) };
@@ -82,7 +97,10 @@ export function mayGo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFact
   return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0;
 }
 
-/** Like `mayGo`, but even load is also no reason to join a non-voting member on its machine. A full host is one. */
+/**
+ * Like `mayGo`, but also refuses a move that puts the member on a machine with more of the shard's members, including
+ * non-voting ones. Evening out the load does not justify that, whereas a nearly full host does.
+ */
 export function mayBalance(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
   const from = ctx.view.db.hosts.get(oldMember.hostId);
   if (from === undefined || !mayGo(ctx, facts, oldMember, to)) return false;
@@ -91,7 +109,8 @@ export function mayBalance(ctx: PlanContext, facts: ShardFacts, oldMember: Membe
 }
 
 /**
- * True if the non-voting member belongs to the same groups on the new host. A member that covers its host never moves.
+ * True if the non-voting member matches the same `replica:` groups of the placement rules on the new host. Always false
+ * for a shard with a `cover` rule, which ties members to their hosts.
  */
 function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
   const { groups, cover } = ctx.rules(spec);

@@ -1,9 +1,11 @@
 /**
- * Moves replicas away from hosts whose disk or heap is above the mark of relief, before they refuse writes.
+ * Moves replicas away from hosts whose disk or heap use is above the "relief" threshold (placement/resources.ts),
+ * before these hosts start to refuse writes. The code calls this relief.
  *
- * Unlike balancing, relief waits neither for calm, nor for dead hosts, nor for repairs that have no place. It moves only
- * replicas that free the resource, only as many as are needed, and never to a worse spread. Only a shard whose members
- * are all live is moved, because its quorum would otherwise depend on the new member.
+ * Unlike balancing, relief does not wait until all hosts have been healthy for a while, nor for dead hosts, nor for
+ * repairs that find no host. It moves only replicas that free the scarce resource, only as many as are needed, and
+ * never to a worse spread. It moves a shard only if all of its members are live, because its quorum would otherwise
+ * depend on the new member.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -14,18 +16,21 @@ import type { PlannedAction } from "../types.js";
 import type { ReliefObstacle } from "../waits.js";
 import { factsIfMovable, inUse, type Moved, mayGo, recentMoves, startMove } from "./moves.js";
 
-/** Only the hosts with the most room are tried. */
+/** Only this many hosts are tried as targets, starting with those that have the most free space. */
 const TARGETS_MAX = 64;
 /** Number of different obstacles that are kept for a host. */
 const OBSTACLES_MAX = 3;
 
 export interface Relief {
   readonly actions: PlannedAction[];
-  /** Why nothing leaves a host that is above the mark. */
+  /** For each nearly full host that no replica is leaving, the reasons. */
   readonly unrelieved: Map<HostId, readonly ReliefObstacle[]>;
 }
 
-/** `areRepairsQueued`: repairs that have a place wait for a limit of copies. */
+/**
+ * Plans the moves away from nearly full hosts. `areRepairsQueued` is true if repairs are waiting only for a limit on
+ * concurrent transfers. Those repairs have priority.
+ */
 export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Relief> {
   const relief: Relief = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
@@ -39,7 +44,10 @@ export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Re
   return relief;
 }
 
-/** A copy, a split and a snapshot take more room for a while than they keep. A host that is full cannot wait for that. */
+/**
+ * True if the host's shortage may be temporary, so that no replica should move yet. Incoming transfers, splits and
+ * snapshots briefly need more space than they keep. A host that is completely full cannot wait for them to finish.
+ */
 function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;
   if (ctx.capacity.comingBytes(hostId, resource) > 0) return true;
@@ -56,7 +64,7 @@ function whyNotNow(
   return areRepairsQueued ? [{ kind: "repairs" }] : undefined;
 }
 
-/** Moves the largest replicas first. Returns what is in the way, if no replica leaves. */
+/** Moves replicas away from the host, the largest first. If no replica is leaving, returns the obstacles. */
 function* unload(
   ctx: PlanContext,
   from: HostId,
@@ -91,7 +99,10 @@ function* unload(
   return freedBytes > 0 ? [] : [...obstacles.values()].slice(0, OBSTACLES_MAX);
 }
 
-/** A report has a replica until its data is removed, which is some time after its move. */
+/**
+ * True if the host's replica of the shard is being moved away, or is no longer a member. Hosts keep reporting such a
+ * replica until its data is removed, which happens some time after the move.
+ */
 function leaves({ view: { db } }: PlanContext, hostId: HostId, shardId: ShardId): boolean {
   const shard = db.shards.get(shardId);
   if (shard === undefined) return false;
@@ -108,7 +119,7 @@ interface Unloading {
   readonly recent: ReadonlyMap<ShardId, Moved>;
 }
 
-/** The move, or why there is none. */
+/** Starts the move of the shard's replica to one of the targets, or returns the obstacle. */
 function moveAway(
   { ctx, from, resource, targets, recent }: Unloading,
   shardId: ShardId,

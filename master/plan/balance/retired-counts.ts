@@ -1,4 +1,7 @@
-/** Shards that a split has retired do no work, so balancing neither counts nor moves them. */
+/**
+ * Counts each host's replicas and leaders of shards that a split has retired. These shards only forward calls, so
+ * balancing neither counts nor moves them.
+ */
 import type { HostId } from "../../../shared/types/ids.js";
 import { type MasterView, membersOfShard, retirementOf } from "../../db/index.js";
 import type { CurrentReports } from "../../detect/index.js";

@@ -1,11 +1,11 @@
 /**
- * Detects slow hosts and moves their leaders away. A host is slow if its log or event loop has been much slower than
- * those of the other hosts for a while. Its leaders move only to hosts that are known to be faster; its replicas stay.
- * After a longer time at normal speed it counts like all others, and balance-leaders.ts gives it leaders again. If all
- * hosts are equally slow, none counts as slow.
+ * Detects slow hosts, so that their leaders can be moved away. A host is slow if its log writes or its event loop have
+ * been much slower than those of the other hosts for a while. Its leaders move only to hosts that are known to be
+ * faster, and its replicas stay. After a longer time at normal speed the host is no longer slow, and balance-leaders.ts
+ * gives it leaders again. If all hosts are equally slow, none counts as slow.
  *
- * Slow hosts are determined once per pass (PlanContext.slow) and remembered between passes, so that a host near the
- * limit does not alternate. A new leader starts without this memory.
+ * Slow hosts are determined once per pass (PlanContext.slow). They are remembered between passes, so that a host near
+ * the limit does not flap between slow and normal. A new leading master starts without this memory.
  */
 
 import type { HostLoad } from "../../../shared/types/control.js";
@@ -16,7 +16,10 @@ import type { PlanView } from "../types.js";
 
 type Pace = Pick<HostLoad, "diskWriteMs" | "loopDelayMs">;
 
-/** `least` is the lowest value that is a measurement: a host that has written nothing reports 0 for its log. */
+/**
+ * The latencies that are compared. Values below `least` are not measurements: a host that has written nothing reports 0
+ * for its log.
+ */
 const PACES: readonly { readonly of: keyof Pace; readonly least: number; readonly text: string }[] = [
   { of: "diskWriteMs", least: 1, text: "a write of its log takes" },
   { of: "loopDelayMs", least: 0, text: "its event loop is late by" },
@@ -80,8 +83,8 @@ function staysSlow(ctx: Pass, hostId: HostId, now: { readonly slow: boolean; rea
 }
 
 /**
- * Median of the known values. For an even number it is the lower of the two middle ones, so that one of two hosts can
- * be slow.
+ * Returns the median of the values that are at least `least`. For an even number of values it is the lower of the two
+ * middle values, so that one of only two hosts can be slow.
  */
 function middleOf(values: readonly number[], least: number): number {
   const known = values.filter((value) => value >= least).sort((a, b) => a - b);

@@ -1,7 +1,7 @@
 /**
- * Decides whether a host has the capacity for a replica. Repairs, drains, balancing, relief, splits, admin requests and
- * `status` all ask here. Snapshot transfers that are planned or in flight count in full, even if a report already
- * includes a part of them.
+ * Decides whether a host has the capacity for a replica. Repairs, drains, balancing, moves off nearly full hosts,
+ * splits, admin requests and `status` all use this class. Snapshot transfers that are planned or in flight count with
+ * their full size, even if a report already includes a part of them.
  *
  * A host that does not report a resource counts as having enough of it. Every host may also take the repair of a shard
  * of unknown size, because the host itself aborts a transfer that does not fit.
@@ -28,7 +28,7 @@ export interface Lack {
   readonly isTemporary: boolean;
 }
 
-/** One resource of one host. */
+/** The use of one resource on one host, including what this pass has reserved. */
 interface Account {
   readonly resource: Resource;
   readonly gauge: Gauge;
@@ -50,8 +50,8 @@ export class HostCapacity {
   }
 
   /**
-   * Returns the resource whose use would exceed the mark if this host took a replica of the shard; undefined if it
-   * fits.
+   * Returns the resource whose use would exceed the threshold `mark` if this host took a replica of the shard. Returns
+   * undefined if the replica fits.
    */
   lackOf(hostId: HostId, shardId: ShardId, mark: Mark): Lack | undefined {
     let lack: Lack | undefined;
@@ -66,15 +66,15 @@ export class HostCapacity {
   }
 
   /**
-   * Returns a warning for the reply to an admin request, if the masters would not place this replica here by
-   * themselves.
+   * Returns a warning for the reply to an admin request, if the host has so little capacity that an automatic repair
+   * would not place the replica there.
    */
   warnings(hostId: HostId, shardId: ShardId): string[] {
     const name = this.lackOf(hostId, shardId, "repair")?.resource.name;
     return name === undefined ? [] : [`warning: ${tooSmallText(name, hostId, shardId)}`];
   }
 
-  /** True if the host should get the replica only when no other host can take it. */
+  /** True if the host is so low on capacity that it should get the replica only when no other host can take it. */
   isLow(hostId: HostId, shardId: ShardId): boolean {
     return this.freeBytes(hostId, DISK) < LOW_BYTES || this.lackOf(hostId, shardId, "relief") !== undefined;
   }
@@ -102,20 +102,20 @@ export class HostCapacity {
     for (const accounts of this.#accounts.values()) for (const account of accounts) account.assumedBytes = 0;
   }
 
-  /** The peak use of the resource by the transfers to the host. */
+  /** Returns how much of the resource the planned and running transfers to the host need at their peak. */
   comingBytes(hostId: HostId, resource: Resource): number {
     return this.#accountOf(hostId, resource)?.peakBytes ?? 0;
   }
 
-  /** The free space below the limit after those transfers; infinite if it is unknown. */
+  /** Returns the free space that the host will have once its incoming transfers have finished; infinite if unknown. */
   freeBytes(hostId: HostId, resource: Resource): number {
     const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};
     return gauge === undefined ? Number.POSITIVE_INFINITY : gauge.limitBytes - gauge.usedBytes - restBytes;
   }
 
   /**
-   * True if the host would still be above the mark after freeing `freedBytes`. A host that refuses writes counts as
-   * above the mark until it frees something.
+   * True if the host's use of the resource would still exceed the threshold `mark` after freeing `freedBytes`. A host
+   * that refuses writes counts as above every threshold until it frees something.
    */
   isAbove(hostId: HostId, resource: Resource, mark: Mark, freedBytes = 0): boolean {
     const gauge = this.#accountOf(hostId, resource)?.gauge;

@@ -1,7 +1,8 @@
 /**
- * Determines which non-voting members a shard should have, and compares them with the existing ones. A slot stands for
- * one wanted member: of a `replica:` group, on a host that a `cover` rule matches, or on any host. Each slot takes at
- * most one member, and as many slots as possible are filled.
+ * Determines which non-voting members a shard should have, and compares them with the existing members. A "slot" here
+ * stands for one wanted member: a member of a `replica:` group in the placement rules, a member on a host that a
+ * `cover` rule matches, or a member on any host. Each slot is filled by at most one member, and as many slots as
+ * possible are filled.
  */
 
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
@@ -12,7 +13,7 @@ import { isTooOld } from "../host-levels.js";
 import { filterText, fits, type HostFilter } from "./placement-rules.js";
 
 export interface NonVoterSlot {
-  /** Name of the group in messages. */
+  /** The name under which the slot appears in messages, such as `group read`. */
   readonly name: string;
   readonly filters: readonly HostFilter[];
   /** The only host that can fill the slot; undefined = any host that matches the filters. */
@@ -57,8 +58,9 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
 }
 
 /**
- * Only hosts in use are covered. A host that joins or returns is covered from then on. A host that this master has not
- * heard yet keeps its members, because it may only be slow to start.
+ * True if a `cover` rule applies to the host, which requires that the host is in use. A host that joins or returns is
+ * covered from then on. A host that has not reported to this master yet keeps its members, because it may only be slow
+ * to start.
  */
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;
@@ -76,7 +78,10 @@ function suits(ctx: PlanContext, slot: NonVoterSlot, hostId: HostId): boolean {
 
 type Member = readonly [ReplicaId, HostId];
 
-/** The member that fills each slot: a maximum matching by augmenting paths. The numbers are small. */
+/**
+ * Returns the member that fills each slot. It computes a maximum bipartite matching with augmenting paths, which is
+ * fast enough because there are few slots and members.
+ */
 function match(
   slots: readonly NonVoterSlot[],
   members: readonly Member[],

@@ -41,13 +41,13 @@ type BalanceRule = "on" | "off" | "planner";
 export interface PlacementRules {
   readonly vary: readonly VaryRule[];
   readonly voters: readonly HostFilter[];
-  /** Number of voters in the rule `member`; undefined without this rule. */
+  /** The number of voters that the `member` rule asks for; undefined if there is no such rule. */
   readonly members: number | undefined;
   readonly groups: readonly GroupRule[];
   readonly cover: readonly (readonly HostFilter[])[];
-  /** Undefined: every voter may lead. */
+  /** The filters of the `leader` rule; undefined if every voter may lead. */
   readonly leader: readonly HostFilter[] | undefined;
-  /** "on" without a rule `balance`. */
+  /** The value of the `balance` rule; "on" if there is no such rule. */
   readonly balance: BalanceRule;
 }
 
@@ -178,7 +178,9 @@ export function filterText(filters: readonly HostFilter[]): string {
   return filters.map(({ key, value }) => (value === undefined ? key : `${key}=${value}`)).join(";");
 }
 
-/** Why the rules contradict the numbers in the spec; undefined = they do not. */
+/**
+ * Returns why the spec's placement rules are invalid or contradict its member counts, or undefined if they are fine.
+ */
 export function rulesProblem(spec: Pick<ShardSpec, "voters" | "nonVotings" | "placement">): string | undefined {
   const { rules, problems } = parseRules(spec.placement);
   if (problems.length > 0) return problems[0];

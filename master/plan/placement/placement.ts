@@ -1,7 +1,8 @@
 /**
- * Chooses the host of a new replica. After the hard filters, hosts are ranked by the shard's placement rules, the
- * spread over machines and zones, free capacity, and their number of replicas (including planned ones). The seed breaks
- * ties. Every rejected host has a reason, so that the status "unplaceable" can be explained.
+ * Chooses the host for a new replica. Hosts that cannot take the replica are filtered out. The others are ranked by the
+ * shard's placement rules, the spread over machines and zones, their free capacity, and their number of replicas
+ * (including planned replicas). The seed breaks ties. Every rejected host gets a reason, so that the status
+ * "unplaceable" can be explained.
  */
 
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -19,21 +20,24 @@ export interface PlacementRequest {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
   readonly role: Role;
-  /** Hosts that hold a replica of the shard or data of one. */
+  /** Hosts that already run a replica of the shard, or store a replica's data. */
   readonly taken: ReadonlySet<HostId>;
-  /** Hosts of the members that stay. The new replica is spread away from them. */
+  /** The hosts of the members that stay in the shard. The new replica should share no machine or zone with them. */
   readonly staying: readonly HostId[];
-  /** Chosen only if there is no other host. */
+  /** A host that is chosen only if there is no other; "" for none. */
   readonly avoid: HostId;
-  /** Rejects hosts that are at their limit of incoming repairs. */
+  /** If true, hosts that are at their limit of incoming repairs are rejected. */
   readonly limited: boolean;
-  /** The slot that a non-voting member is to fill; undefined = any host. */
+  /** For a non-voting member, which wanted member it is to be (non-voter-slots.ts). If undefined, any host will do. */
   readonly slot?: NonVoterSlot | undefined;
-  /** Also accepts hosts that are silent or have only just returned, unless nobody expects them back. */
+  /** If true, hosts that are silent or have only just returned are accepted too, unless they are not expected back. */
   readonly acceptsAbsent?: boolean;
-  /** The shard is fully replicated, so it waits for a host with a better spread, however long that takes. */
+  /**
+   * If true, the placement waits for a busy host with a better spread, however long that takes. It is set when the
+   * shard is fully replicated.
+   */
   readonly waitsForBetterSpread?: boolean;
-  /** The shard lacks a healthy member. */
+  /** True if the shard lacks a healthy member. A host that has only just stopped failing is then accepted too. */
   readonly isUrgent?: boolean;
   /** The capacity threshold up to which the replica may fill its host. Default: "repair". */
   readonly mark?: Mark | "none";
@@ -41,11 +45,11 @@ export interface PlacementRequest {
 
 export interface Unplaced {
   readonly waits: readonly Wait[];
-  /** The same hosts may accept the replica later. */
+  /** True if the obstacle is temporary, so that the same hosts may accept the replica later. */
   readonly temporary: boolean;
   /** The hosts that could take the replica, but are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
-  /** The resources for lack of which a host was rejected. */
+  /** The resources that rejected hosts did not have enough of. */
   readonly lacks?: readonly ResourceName[];
 }
 
@@ -95,9 +99,9 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
 }
 
 /**
- * Balancing would correct a worse spread only minutes later, and until then one failure could stop the shard. So the
- * placement waits for a better host that is merely busy: a drain always, and a repair as long as that host keeps
- * finishing transfers.
+ * True if the placement should wait for the `busy` host, which gives a better spread, instead of taking the `free`
+ * host. Balancing would correct a worse spread only minutes later, and until then one failure could stop the shard. So
+ * a drain always waits, and a repair waits as long as the busy host keeps finishing transfers.
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [matesOf(ctx, host, request.staying), ...spreadCost(ctx, request, host.hostId)];
@@ -106,17 +110,17 @@ function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostR
 }
 
 /**
- * Returns 0 for a host that is not avoided. The highest value is for the host that has just failed as this shard's
- * target.
+ * Returns how strongly the host is avoided, from 0 (not at all) to 3. The highest value is for the host on which this
+ * shard's last operation has just failed.
  */
 function aversionTo(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: HostRecord): number {
   return hostId === avoid ? 3 : ctx.additions.badTargets.has(hostId) ? 2 : Number(ctx.isAvoided(hostId));
 }
 
 /**
- * The least loaded of a few random hosts is nearly as good as the least loaded of all, and after a host failure many
- * replicas need a host at the same time. Returns undefined unless the best of them is ideal; the caller then checks all
- * hosts.
+ * Chooses the best of a few random hosts. That is nearly as good as the least loaded of all hosts, and much cheaper
+ * after a host failure, when many replicas need a host at the same time. Returns undefined unless the chosen host is
+ * ideal (see `Choice`), and the caller then checks all hosts.
  */
 function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | undefined {
   const some: HostRecord[] = [];
@@ -136,7 +140,7 @@ export function isLackOfCapacity(obstacle: HostObstacle | undefined, resource: R
   return obstacle?.kind === "noRoom" && obstacle.name === resource;
 }
 
-/** True if the host is suitable, and only work in flight keeps it from taking the replica. */
+/** True if the host is suitable, and only has to finish transfers or remove old data before it can take the replica. */
 function endsSoon({ kind }: HostObstacle): boolean {
   return kind === "busy" || kind === "filling" || kind === "clearing";
 }
@@ -155,12 +159,12 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (host.draining) return { kind: "draining" };
   if (isTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
-  // A host that was failing but is stable now is better than no host. A newly started master would not even know its
-  // history.
+  // For an urgent repair, a host that was failing but is stable now is better than no host. A newly started master
+  // would not even know that host's history.
   const isLastResort = state === "Failing" && request.isUrgent === true && isSteadyNow(ctx, host.hostId);
   if (state !== "Up" && !isLastResort && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
     return { kind: "state", name: state };
-  // A host that this master has never heard has no data set to compare.
+  // A host that has never reported to this master has no reported data set to compare, and passes.
   if ((ctx.host(host.hostId)?.dataSetId ?? host.dataSetId) !== host.dataSetId) return { kind: "otherDataSet" };
   if (request.role !== "witness" && !host.apps.includes(request.spec.app))
     return { kind: "noApp", name: request.spec.app };
@@ -171,7 +175,7 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   const { role, shardId, mark = "repair" } = request;
   const lack = role === "witness" || mark === "none" ? undefined : ctx.capacity.lackOf(host.hostId, shardId, mark);
   if (lack !== undefined) return lack.isTemporary ? { kind: "filling" } : { kind: "noRoom", name: lack.resource.name };
-  // Checked last because it is temporary: a permanent reason explains more.
+  // The temporary obstacles are checked last, because a permanent obstacle is the more useful explanation.
   if (isTaken) return { kind: "clearing" };
   return request.limited && isBusy(ctx, host.hostId, request) ? { kind: "busy" } : undefined;
 }
@@ -181,7 +185,10 @@ function isSteadyNow(ctx: PlanContext, hostId: HostId): boolean {
   return host?.liveness === "up" && host.fails !== true;
 }
 
-/** False if an operator has declared the host lost, or another host reports from its address. */
+/**
+ * True if the silent host may still return. False if an operator has declared it lost, or if another host reports from
+ * its address.
+ */
 function isExpectedBack(
   ctx: PlanContext,
   { hostId, raftAddress, acknowledgedAtMs }: HostRecord,
@@ -194,8 +201,9 @@ function isExpectedBack(
 }
 
 /**
- * Transfers to a host share its bandwidth, so running more large ones concurrently would not finish them sooner. They
- * would all finish together, and restoring their snapshots would stall the host's clients.
+ * True if the host is at its limit of incoming repairs. Large shards have a lower limit: transfers to a host share its
+ * bandwidth, so running more of them concurrently would not finish them sooner. They would all finish together, and
+ * restoring their snapshots would stall the host's clients.
  */
 export function isBusy(
   ctx: PlanContext,
@@ -214,7 +222,7 @@ function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: Plac
   return !placesOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
 }
 
-/** Why the host breaks a placement rule that must be kept; undefined = it breaks none. */
+/** Returns the mandatory placement rule that the replica would break on this host, or undefined if it breaks none. */
 export function whyUnfit(
   ctx: PlanContext,
   host: HostRecord,
@@ -234,7 +242,7 @@ export function whyUnfit(
   return undefined;
 }
 
-/** Number of hosts with this value of the label. Hosts without the label count as equal. */
+/** Counts the hosts that have this value of the label. Hosts without the label all count as having the same value. */
 function alike(ctx: PlanContext, key: string, value: string | undefined, hostIds: readonly HostId[]): number {
   let count = 0;
   for (const hostId of hostIds) {
@@ -305,7 +313,7 @@ export function spreadCost(
   return costs;
 }
 
-/** Number of these hosts that run on the same machine. */
+/** Counts how many of `hostIds` run on the same machine as the given host. */
 export function matesOf(ctx: PlanContext, { labels }: HostRecord, hostIds: Iterable<HostId>): number {
   const machine = labels["machine"];
   let count = 0;
@@ -317,7 +325,10 @@ export function matesOf(ctx: PlanContext, { labels }: HostRecord, hostIds: Itera
 const MACHINE_WEIGHT = 10_000;
 const ZONE_WEIGHT = 100;
 
-/** Weighted number of failure domains that the host shares with the others: machine, then zone, then region. */
+/**
+ * Scores how many failure domains the host shares with the other hosts. A shared machine weighs the most, then a zone,
+ * then a region.
+ */
 export function crowdingOf(ctx: PlanContext, hostId: HostId, others: readonly HostId[]): number {
   const host = ctx.view.db.hosts.get(hostId);
   if (host === undefined) return Number.MAX_SAFE_INTEGER;
@@ -340,9 +351,10 @@ function shares(a: string | undefined, b: string | undefined): boolean {
 }
 
 /**
- * Places for all initial voters of a new shard, or the reason why there are not enough. A quorum of them is on hosts that
- * are up. With `acceptsAbsent` the others go to absent hosts if there is no other place, so that three hosts can create
- * shards while one is dead. Such a shard is as degraded as the existing ones, and is repaired like them.
+ * Chooses the hosts for all initial voters of a new shard, or returns why there are not enough. A quorum of the voters
+ * is placed on hosts that are up. With `acceptsAbsent`, the remaining voters go to silent hosts if no other host is
+ * available, so that a deployment of three hosts can create shards while one is dead. Such a shard starts degraded like
+ * the existing shards, and is repaired in the same way.
  */
 export function placeShard(
   ctx: PlanContext,

@@ -1,9 +1,9 @@
 /**
- * The resources of a host: disks and heap. Each resource says how much of it a host uses, where its thresholds
- * ("marks") are, and how much a replica needs. capacity.ts does the arithmetic for all of them.
+ * Defines the resources of a host: its disks and its heap. Each resource says how much of it a host uses, where its
+ * thresholds (`Mark`) are, and how much a replica needs. capacity.ts does the arithmetic for all resources.
  *
- * Invariant: `balance` < `relief` < `repair`. So an optional move never fills a host enough to trigger relief, and a
- * replica that relief has moved does not move back.
+ * Invariant: `balance` < `relief` < `repair`. So balancing never fills a host so far that replicas must be moved off
+ * it, and a replica that was moved off a nearly full host does not move back.
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
 import { keptFreeBytes } from "../../../shared/types/disk-state.js";
@@ -26,11 +26,11 @@ export interface Gauge {
   readonly limitBytes: number;
   /** An upper bound of the part of `usedBytes` that shards use. */
   readonly dataBytes: number;
-  /** What any departing replica frees in addition to its own size. */
+  /** The bytes that any replica frees when it leaves, in addition to its own size. */
   readonly overheadBytes: number;
-  /** The host refuses writes. */
+  /** True if the host refuses writes because it has run out of the resource. */
   readonly isFull: boolean;
-  /** For operators; empty = none. */
+  /** A warning for operators if the resource is full or nearly full; otherwise empty. */
   readonly warning: string;
 }
 
@@ -47,8 +47,8 @@ export interface Resource {
   /** The threshold in bytes, for a host whose shards grow by `addedBytes`. */
   bytesAt(mark: Mark, gauge: Gauge, addedBytes: number): number;
   /**
-   * Estimates the need from the leader's report and the versions of both hosts. Undefined if the shard does not use the
-   * resource.
+   * Estimates how much a new replica of the shard needs, from the leader's report and the versions of the sending and
+   * the receiving host. Undefined if the shard does not use the resource.
    */
   needOf(leader: ClusterInfo, fromVersion: string, toVersion: string): Need | undefined;
 }
@@ -83,7 +83,7 @@ export const DISK: Resource = {
   },
 };
 
-/** A separate disk for the log. It stores no snapshots, so the size of a shard does not matter there. */
+/** The log's disk, if it is separate from the data disk. It stores no snapshots, so a shard's size does not matter. */
 const LOG_DISK: Resource = {
   ...DISK,
   gaugeOf: (load) => (load.dataSizeBytes ? diskGauge(load, load.diskFreeBytes, load.diskSizeBytes) : undefined),
@@ -92,7 +92,10 @@ const LOG_DISK: Resource = {
 
 const { nearlyFull, relieved, planned } = HEAP_SHARES;
 const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, order: planned };
-/** A shard's reported heap use may be outdated by up to 1/16, and the estimate itself may be too low by as much. */
+/**
+ * A safety factor: a shard's reported heap use may be outdated by up to 1/16, and the estimate itself may be too low by
+ * another 1/16.
+ */
 const HEAP_ERROR = 9 / 8;
 /**
  * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. A tree is estimated as
@@ -110,8 +113,8 @@ export const HEAP: Resource = {
     return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
-    // A host whose heap is mostly used by its application refuses no writes. The only risk there is running out of
-    // memory.
+    // A host whose heap is mostly used by its own application, and not by shards, never refuses writes. The only
+    // threshold that matters there is running out of memory.
     const isMinor = dataBytes + addedBytes < HEAP_SHARES.data * limitBytes;
     return (isMinor ? HEAP_SHARES.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },

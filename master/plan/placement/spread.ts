@@ -1,14 +1,17 @@
 /**
- * Tracks the shards whose voters are not spread as their rules ask: more of them share a machine, a zone or the label
- * of a `vary` rule than the available hosts make necessary. That depends on shard 0 alone, so a shard is checked only
- * when its record or the hosts change, and an unchanged shard costs nothing.
+ * Tracks the shards whose voters are not spread as well as they could be: more of them share a machine, a zone, or a
+ * value of a `vary` rule's label than the available hosts make necessary. That depends only on the state of shard 0. So
+ * a shard is checked only when its record or the host records change, and an unchanged shard costs nothing.
  */
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
 import { fits, labelOf, parseRules } from "./placement-rules.js";
 
-/** A label, and the number of voters that unavoidably share one of its values with the available hosts. */
+/**
+ * A label over which voters should be spread. `least` is the number of voters that must share a value of the label even
+ * in the best placement on the available hosts.
+ */
 interface Demand {
   readonly key: string;
   readonly domainOf: (host: HostRecord) => string;
@@ -16,7 +19,7 @@ interface Demand {
 }
 
 export class SpreadWatch {
-  /** By shard, the label of which too many voters have the same value. */
+  /** Maps each badly spread shard to the label for which too many of its voters have the same value. */
   readonly crowded = new Map<ShardId, string>();
   readonly #demands = new Map<string, readonly Demand[]>();
   #db: MasterView | undefined;
@@ -52,7 +55,7 @@ export class SpreadWatch {
   }
 }
 
-/** A cheap first check, which nearly all shards pass. */
+/** True if two of the hosts share a machine or a zone. This cheap first check is false for nearly all shards. */
 function sharesDomain(hosts: readonly HostRecord[]): boolean {
   return hosts.some(({ labels: { machine, zone } }, at) =>
     hosts.some(
@@ -71,7 +74,10 @@ function placeText(host: HostRecord | undefined): string {
   return JSON.stringify(host && [host.labels, host.region, host.apps, host.admitted, host.draining, host.removed]);
 }
 
-/** A `vary` rule has priority over zones, and may make a spread over them impossible. */
+/**
+ * Returns the labels over which the shard's voters should be spread. The labels of `vary` rules replace `zone`, because
+ * such a rule has priority and may make a spread over zones impossible.
+ */
 function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Demand[] {
   const { vary, voters: filters } = parseRules(spec.placement).rules;
   const able = [...hosts.values()].filter((host) => {
@@ -79,7 +85,7 @@ function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Dema
     return isInUse && (spec.region === "" || host.region === spec.region) && fits(host, filters);
   });
   return ["machine", ...(vary.length === 0 ? ["zone"] : vary.map(({ key }) => key))].map((key, at) => {
-    // For a rule, hosts without the label count as equal.
+    // For a `vary` rule, all hosts without the label form one domain. Otherwise each such host is a domain of its own.
     const domainOf = (host: HostRecord): string => labelOf(host, key) || (at > 0 && vary.length > 0 ? "" : host.hostId);
     const sizes = sizesOf(able.map(domainOf));
     let least = 1;

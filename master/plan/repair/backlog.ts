@@ -5,19 +5,22 @@ import type { PlanContext } from "../context.js";
 import type { PlanView } from "../types.js";
 import type { Wait } from "../waits.js";
 
-/** Number of finished transfers whose mean duration is used. Older ones may have had other sizes or limits. */
+/**
+ * The estimate uses the mean duration of this many recent transfers. Older transfers may have had other sizes or
+ * limits.
+ */
 const SAMPLES_MAX = 20;
 const SAMPLE_AGE_MS_MAX = 3_600_000;
 
-/** Numbers of operations that were not opened in this pass. */
+/** The numbers of operations that this pass could not open because of a limit. */
 export interface Backlog {
-  /** Held back by the limit for the whole deployment. */
+  /** Operations that wait for the limit on repairs in the whole deployment. */
   inAll: number;
-  /** Held back because the hosts that could take them are at their limit. */
+  /** Operations that wait because all hosts that could take the new replica are at their limit. */
   perHost: number;
 }
 
-/** `max`: the limit for the whole deployment that applies now. */
+/** Returns the wait that describes the queued repairs, if any. `max` is the current limit for the whole deployment. */
 export function backlogWaits(ctx: PlanContext, backlog: Backlog, max: number): Wait[] {
   const { view, repairsOpen: running, repairsWeight } = ctx;
   const waiting = backlog.inAll + backlog.perHost;

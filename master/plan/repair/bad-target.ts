@@ -14,10 +14,13 @@ import { placeReplica } from "../placement/placement.js";
 import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
 import { crashedBy } from "./crash-spread.js";
 
-/** The note with which the operation fails; undefined = it keeps its target. */
+/**
+ * Returns why the operation should abandon its target host, as the note with which it fails. Undefined if it keeps the
+ * host.
+ */
 export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
   const target = targetOf(operation, "join");
-  // Until the target is a member, the operation waits for the leader.
+  // There is nothing to judge until the new replica is a member. Until then, the operation waits for the leader.
   const member = facts.members.find(({ replicaId }) => replicaId === target?.replicaId);
   if (facts.leader === undefined || member === undefined) return undefined;
   const { hostId, progressProblem: problem } = member;
@@ -27,7 +30,7 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
     return "the new host keeps failing";
   if (problem === undefined) return undefined;
-  // A move is not urgent. So it may be slow, and it may be abandoned even if there is no other host.
+  // A move is not urgent. So it may continue slowly, but if it stalls, it is abandoned even if there is no other host.
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (problem.kind === "stalled") return `the new replica has got no further for ${spanText(problem.forMs)}`;
@@ -36,16 +39,16 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
 }
 
 /**
- * True if the old member's own host could take the new replica. That needs a member without data, which can be removed
- * first.
+ * True if the old member's own host could take the new replica. This requires that the old member has lost its data, so
+ * that it can be removed first.
  */
 export function canTakeItsPlace(ctx: PlanContext, old: MemberFacts | undefined): boolean {
   return old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up";
 }
 
 /**
- * `excludeFailedTargets` is for a transfer that is slow but will finish. A recently failed target is no better than
- * that.
+ * True if another host could take the operation's new replica. Set `excludeFailedTargets` for a transfer that is slow
+ * but will finish, because a host that has recently failed as a target is no improvement on that.
  */
 function hasOtherHost(
   ctx: PlanContext,
@@ -73,7 +76,9 @@ function hasOtherHost(
   return "place" in placement && !(excludeFailedTargets && ctx.additions.badTargets.has(placement.place.hostId));
 }
 
-/** The slot that the new non-voting member would leave empty. */
+/**
+ * Returns the wanted non-voting member (non-voter-slots.ts) that would be missing without the operation's new member.
+ */
 function slotOf(ctx: PlanContext, { shard, membership }: ShardFacts, operation: Operation): NonVoterSlot | undefined {
   const nonVotings = new Map(membership.nonVotings);
   nonVotings.delete(targetOf(operation, "join")?.replicaId ?? 0);

@@ -11,13 +11,13 @@ import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { ReplicaAddition } from "./replica-additions.js";
 
-/** The hosts whose crashes the shard is blamed for; empty if it is not blamed. */
+/** Returns the hosts that the shard seems to have crashed. The result is empty if the shard is not blamed. */
 export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {
   const ageMs = ctx.view.wallClockMs - shard.createdAtMs;
   const crashes = (hostId: HostId): boolean => {
     const host = ctx.host(hostId);
     if (host?.isUnsteady !== true || host.lastCrashMs === undefined) return false;
-    // A shard that was restored after the crashes has not caused them. A negative age comes from a wrong clock.
+    // A shard that was restored after the crashes cannot have caused them. A negative age is due to a wrong clock.
     return ageMs < 0 || ctx.nowMs - host.lastCrashMs <= ageMs;
   };
   const hosts = voters.map(({ hostId }) => hostId);
@@ -34,9 +34,9 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
 }
 
 /**
- * True if the target entered a crash loop during the transfer or soon after it, or died before its replica had caught
- * up. A later death says nothing about the shard, because preemptible machines die one after another. A transfer that
- * never began cannot have caused a crash.
+ * True if the crashes seem to have followed the shard to the target of this transfer: the target entered a crash loop
+ * during the transfer or soon after it, or died before its replica had caught up. A later death says nothing about the
+ * shard, because preemptible machines die one after another. A transfer that never began cannot have caused a crash.
  */
 function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: ReplicaAddition): boolean {
   const host = ctx.host(to);
@@ -46,6 +46,6 @@ function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Replica
   const hasCaughtUp =
     operation.state === "done" || operation.step > operation.steps.findIndex(({ kind }) => kind === "catchUp");
   if (host.state === "Down" && !hasCaughtUp) failedMs.push(host.ageMs);
-  // The time of a failure is that of the host's last report before it.
+  // A failure is dated by the host's last report before it, so allow for one report interval.
   return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
 }

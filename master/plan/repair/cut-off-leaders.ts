@@ -1,8 +1,8 @@
 /**
  * Finds the shards that need a membership change while their leader's host receives no requests over NATS. Only a
- * leader can change the members, so the masters ask it on its API port to transfer the leadership
- * (master/loop/api-transfers.ts). A shard that needs no change keeps such a leader: silence on NATS alone moves
- * nothing.
+ * leader can change the members, so the masters ask that host on its API port to transfer the leadership
+ * (master/loop/api-transfers.ts). A shard that needs no change keeps its leader: losing NATS is not in itself a reason
+ * to move a leadership.
  */
 import type { PlanContext } from "../context.js";
 import { leaderHandicap, leaderObstacle } from "../eligibility.js";
@@ -12,10 +12,14 @@ import type { ApiTransfer } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**
- * If a step reaches this attempt without even a refusal, its leader still reports but evidently receives no requests.
+ * If a step reaches this attempt without even an error reply, the leader's host is assumed to receive no requests,
+ * although it still reports.
  */
 const UNANSWERED_ATTEMPT = 3;
-/** One attempt in this many also considers the last choices, in case the better voters cannot take over. */
+/**
+ * One attempt in this many also considers the voters that are a last choice (eligibility.ts), in case the better voters
+ * cannot take over.
+ */
 const LAST_CHOICE_EVERY = 4;
 
 export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiTransfer | undefined {

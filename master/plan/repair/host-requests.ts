@@ -1,7 +1,8 @@
 /**
- * Builds requests to hosts and commands for operations. The fence contains the incarnation and the data set of the
- * host's last report. So a request never takes effect after a restart of the host, on another disk, or after a newer
- * master's request (M5).
+ * Builds the planner's requests to hosts, and the commands that advance and finish operations. Each request carries a
+ * fencing token (`fence`) with this master's term, and with the incarnation and data set from the host's last report.
+ * So a request never takes effect after a restart of the host, on another disk, or after a request from a newer master
+ * (simulator invariant M5).
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
@@ -14,14 +15,16 @@ import type { PlannedAction } from "../types.js";
 export interface HostRequestSpec {
   readonly hostId: HostId;
   readonly shardId: ShardId;
-  /** 0: not part of an operation (restart, zombie, leadership transfer). */
+  /** 0 if the request is not part of an operation, as for a restart, a cleanup or a leadership transfer. */
   readonly operationId: number;
   readonly requestId: string;
   readonly action: HostAction;
   readonly reason: string;
 }
 
-/** Undefined if the host has not reported, or has reached its limit of requests in this pass. */
+/**
+ * Builds a request to a host. Undefined if the host has not reported, or has reached its request limit in this pass.
+ */
 export function requestTo(ctx: PlanContext, wanted: HostRequestSpec): PlannedAction | undefined {
   const report = ctx.view.reports.of(wanted.hostId);
   if (report === undefined || !ctx.takeRequest(wanted.hostId)) return undefined;
@@ -43,7 +46,10 @@ export function requestTo(ctx: PlanContext, wanted: HostRequestSpec): PlannedAct
   return { kind: "request", shardId: wanted.shardId, hostId: wanted.hostId, request, reason: wanted.reason };
 }
 
-/** Repetitions within one attempt have the same id, so a host that gets several of them executes the request once. */
+/**
+ * Returns the request id for the current attempt of the operation's step. Resent requests within one attempt have the
+ * same id, so a host that receives several of them executes the request once.
+ */
 export function stepRequestId(operation: Operation, replicaId: number): string {
   return `${operation.operationId}.${operation.step}.${operation.attempt}.${replicaId}`;
 }
@@ -67,7 +73,7 @@ export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaPlac
   if (record === undefined || record.removed) return "the new host is removed";
   if (record.dataSetId !== dataSetId) return "the new host lost its data set";
   if (host?.state === "Refused") return "the new host cannot use its directory";
-  // The host had no replica of this shard, so no leader can confirm its silence. The silence alone is enough.
+  // The host had no replica of this shard, so no leader can confirm that it is unreachable. Missing reports are enough.
   const isSilent = host === undefined || (!host.fresh && host.ageMs > ctx.view.config.timing.downMs);
   return isSilent ? "the new host is silent" : undefined;
 }

@@ -10,13 +10,14 @@ import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
 
 /**
- * `status` names an unreachable host for this long after the last evidence, because each new connection briefly hides
- * the problem.
+ * `status` keeps naming an unreachable host for this long after the last evidence, because each new connection briefly
+ * hides the problem.
  */
 const NAMED_MS_MAX = 120_000;
 
 /**
- * Says that the new member has its snapshot, but is not catching up with the log. Otherwise returns an empty string.
+ * Returns a note for operators if the operation's new member has its snapshot, but is not catching up with the log.
+ * Otherwise returns an empty string.
  */
 export function lagText(ctx: PlanContext, { operation, leader, members }: ShardFacts): string {
   const step = operation?.steps[operation.step];

@@ -23,17 +23,23 @@ export function waiting(doing: string, ...waits: readonly Wait[]): Outcome {
   return { actions: [], doing, waiting: waits };
 }
 
-/** An operation that the shard needs. Shards with the smallest margin get theirs first, within the limits. */
+/**
+ * An operation that the shard needs. Within the limits, operations are opened first for the shards that are closest to
+ * losing their quorum.
+ */
 export interface WantedOperation {
   readonly kind: OperationKind;
   readonly reason: string;
-  /** Called when the operation is opened, because the choice of a host depends on earlier decisions. */
+  /**
+   * Builds the steps. It is called only when the operation is opened, because the choice of a host depends on the
+   * earlier decisions of the pass.
+   */
   readonly build: () => Built | NotBuilt;
 }
 
-/** No host can take the new replica. */
+/** The result of building an operation when no host can take the new replica. */
 export interface NotBuilt extends Unplaced {
-  /** What is done in place of the operation. */
+  /** An action to take instead of the operation, such as restarting the old member. */
   readonly instead?: PlannedAction | undefined;
 }
 

@@ -1,7 +1,8 @@
 /**
- * Continues an open membership operation. Only observed state (confirmed membership, reports) completes a step, never
- * the result of a request, which may be lost or late. So a new leader needs only shard 0 and current reports to continue
- * where the old one stopped, under the same operation id (V7).
+ * Continues an open membership operation. A step is completed only by observed state (the confirmed membership and the
+ * reports), and never by the reply to a request, which may be lost or late. So a new leading master needs only shard 0
+ * and current reports to continue where its predecessor stopped, under the same operation id (tested as V7 in
+ * plan.test.ts).
  */
 
 import { type HostAction, troubleText } from "../../../shared/types/control.js";
@@ -23,7 +24,7 @@ import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js";
 import { checkStepTimeout, type OperationEnd } from "./step-timeout.js";
 
-/** The note with which a step begins. */
+/** For each kind of step, the note that is added to the operation's history when the step begins. */
 export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   create: "creating the replicas",
   addNonVoting: "adding the new replica as a non-voting member",
@@ -38,7 +39,7 @@ export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   handOver: "thawing the new shards, and retiring the old one",
 };
 
-/** After this many failed operations in a row, the leader of the shard is suspected as well. */
+/** After this many failed operations in a row, the shard's leader, which sends the snapshots, may be the cause too. */
 const SENDER_FAILURES = 2;
 
 interface RunningOperation {
@@ -163,9 +164,9 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
 }
 
 /**
- * Only the replacement of a lost voter is urgent. Any other operation is canceled if a voter or witness is lost, and
- * the next operation reuses the data that was transferred. An operation that has already removed its old voter or added
- * its witness is completed.
+ * Cancels the operation if another voter or witness is lost, because only the replacement of a lost voter is urgent.
+ * The next operation reuses the data that was already transferred. An operation is not canceled if it replaces a lost
+ * voter itself, or if it has already removed its old voter or added its witness.
  */
 function cancelForLostVoter(
   facts: ShardFacts,
@@ -191,7 +192,7 @@ function whyNotMove(
   // and must not be canceled.
   if (old === undefined && isLastStep && targetOf(operation, "promote") === undefined) return undefined;
   const { voters } = facts.shard.spec;
-  // The old voter died and was removed first.
+  // The old voter died and was removed before the promotion. Continue, because the shard needs the new voter.
   if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
@@ -222,7 +223,7 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace)
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
   const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newMember);
   if (unusable !== undefined) return { state: "canceled", note: unusable };
-  // The addition that a canceled operation requested may have taken effect after this host was chosen.
+  // An earlier, canceled operation may have added a member on this host after the host was chosen for this operation.
   const other = member === undefined && facts.members.find(({ hostId }) => hostId === newMember.hostId);
   if (other) return { state: "canceled", note: `the new host has replica ${other.replicaId} already` };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
@@ -235,8 +236,9 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace)
 }
 
 /**
- * After the promotion, the new replica stays and the old one is removed, even if it has returned: the expensive
- * transfer is already done. The exception is a new replica that died while the old one is live.
+ * Returns why the operation must end after its new replica has been promoted, or undefined if it continues. Normally
+ * the new replica stays and the old replica is removed even if it has returned, because the expensive transfer is
+ * already done. The exception is a new replica that has died while the old replica is live.
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
@@ -275,7 +277,8 @@ function whyNotRemove(
       ? undefined
       : { state: "canceled", note: "the witness is needed again" };
   }
-  // The removal that an earlier operation requested may have taken effect after this one was opened.
+  // The removal that an earlier operation requested may have taken effect after this operation was opened, so check
+  // again that the voter can be spared.
   return isExpendable(member) || facts.voters.length > spec.voters
     ? undefined
     : { state: "canceled", note: "the shard no longer has a surplus voter" };
@@ -319,8 +322,8 @@ function perform(running: RunningOperation, step: OperationStep): Outcome {
 }
 
 /**
- * A leader transfers its leadership before it is removed, so that the shard needs no election. If the transfer does not
- * succeed in time, it is removed anyway.
+ * If the member to remove is the leader, transfers its leadership first, so that the shard needs no election. Returns
+ * undefined once the removal may proceed, which it also does if the transfer does not succeed in time.
  */
 function moveLeaderBeforeRemoval(
   running: RunningOperation,
@@ -335,9 +338,9 @@ function moveLeaderBeforeRemoval(
 }
 
 /**
- * The leader sends the snapshot, and a new leader would start it again. So before a large snapshot is sent, the
- * leadership leaves a host that is slow or taken out of use. If that does not succeed in time, the snapshot is sent
- * anyway.
+ * Before a large snapshot is sent, moves the leadership off a host that is slow or taken out of use. The leader sends
+ * the snapshot, so a later change of leader would restart the transfer. Returns undefined once the snapshot may be
+ * sent, which is also the case if the leadership does not move in time.
  */
 function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
   const from = facts.leader?.hostId ?? "";
@@ -346,14 +349,14 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outc
   const fits = (hostId: HostId): boolean => why !== "slow" || !ctx.slow.hosts.has(hostId);
   if (!hasNextLeader(ctx, facts, fits)) return undefined;
   if (!mayAwaitTransfer(ctx, facts, "beforeCopy")) return undefined;
-  // `leaderMoves` transfers all leaderships of a host that is taken out of use.
+  // If the host is taken out of use, only wait: `leaderMoves` already transfers all of that host's leaderships.
   const actions = why === "slow" ? transferLeader(ctx, facts, `host ${from} is slow`, fits).actions : [];
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
 /**
- * When snapshot transfers keep failing, or a running member does not catch up, the cause may be the leader's own
- * network link. So another leader sends the snapshot, if possible.
+ * Transfers the leadership, if possible, so that another leader sends the snapshot. This is done when snapshot
+ * transfers keep failing or a running member does not catch up, because the cause may be the leader's own network link.
  */
 function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
   const term = facts.leader?.info.term ?? 0;
@@ -400,7 +403,7 @@ function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaPlace):
   return waiting(doing, { kind: "copy", replicaId: target.replicaId, hostId: target.hostId, match, commit, copy });
 }
 
-/** Sends the request. If it has no effect for a while, it is retried with a new request id. */
+/** Sends the request for the current step. If it has no effect for a while, it is retried with a new request id. */
 export function ask(running: RunningOperation, hostId: string, replicaId: number, action: HostAction): Outcome {
   const { ctx, facts, operation, doing } = running;
   const requestId = stepRequestId(operation, replicaId);

@@ -1,11 +1,11 @@
 /**
- * Keeps one progress record for each member that is not caught up, and judges it. Every rule that asks whether a member
- * has stopped advancing reads this record: the step timeouts, the search for a better target, and the notes in
- * `status`.
+ * Keeps a progress record for each member that is not caught up, and decides whether the member is stalled or too slow.
+ * Every rule that asks whether a member has stopped advancing reads this record: the step timeouts, the search for a
+ * better target host, and the notes in `status`.
  *
- * Invariants: a new leader sends from the beginning, so it restarts the measurement. Loading a snapshot counts as
- * progress for as long as a slow disk would need. A transfer that waits for its sender, or is slow because of the
- * sender, does not count against its target.
+ * Invariants: a new leader sends the data from the beginning, so a change of leader restarts the measurement. Loading a
+ * snapshot counts as progress for as long as a slow disk would need. A transfer that waits for its sender, or is slow
+ * because of the sender, does not count against its target.
  */
 
 import type { MemberProgress } from "../../../shared/types/control.js";
@@ -18,11 +18,11 @@ import { makesNoProgress } from "../member-condition.js";
 import type { ProgressRecord } from "../memory.js";
 import { transferWeight } from "./transfer-weight.js";
 
-/** A transfer counts as slow if others are faster by this factor. */
+/** A transfer counts as slow if transfers to other hosts are faster by this factor. */
 const FAR = 10;
 /**
- * Each failed operation of the shard multiplies that factor by this. If the shard itself is the cause, every target is
- * slow, and the search for a faster one must end.
+ * Each failed operation of the shard multiplies `FAR` by this factor. If the shard itself is the cause, every target is
+ * slow, and the search for a faster target must come to an end.
  */
 const GROWTH = 4;
 /** The assumed speed of other hosts until a transfer has measured it. It is also the assumed speed of a slow disk. */
@@ -33,7 +33,7 @@ export interface Follower {
   readonly leader: LeaderClaim;
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;
-  /** The member has its data, but does not serve yet. */
+  /** True if the member has received its data, but does not serve yet. */
   readonly isLoading: boolean;
   /** The current step of the operation that adds the member; undefined for an established member. */
   readonly step: number | undefined;
@@ -43,7 +43,10 @@ export type ProgressProblem =
   | { readonly kind: "stalled"; readonly forMs: number }
   | { readonly kind: "slow"; readonly bytesPerSecond: number; readonly othersPerSecond: number };
 
-/** Updates the member's record from its leader's report. A check of the shard that does not call this drops the record. */
+/**
+ * Updates and returns the member's progress record, from its leader's report. The record is dropped by any check of the
+ * shard that does not call this function.
+ */
 export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRecord {
   const { shard, leader, replicaId, step = 0 } = follower;
   const { nowMs } = ctx;
@@ -97,8 +100,9 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
 }
 
 /**
- * Keeps the member's record while no leader reports. Otherwise a leader whose reports are sometimes lost would restart the
- * measurement each time. A longer gap drops the record, because the member may have had nothing to receive.
+ * Keeps the member's progress record during a short time in which no leader reports. Otherwise a leader whose reports
+ * are sometimes lost would restart the measurement each time. After a longer gap the record is dropped, because the
+ * member may have had nothing to receive.
  */
 export function keepProgress(ctx: PlanContext, shardId: ShardId, replicaId: ReplicaId): void {
   const record = ctx.memory.lastProgress(shardId, replicaId);
@@ -127,17 +131,21 @@ function keepsUp(
   if (reported === undefined || reported.silentMs > ctx.view.config.memberSilentMs) return false;
   // Under heavy writes a healthy member is always many entries behind, but never for long.
   if (step === undefined) return reported.behindMs === undefined;
-  // The position of a member that follows closely is reported only occasionally.
+  // A member that follows the leader closely is fine even if its position seems unchanged, because that position is
+  // reported only occasionally.
   return followsClosely(leader.info, reported) && !isLoading;
 }
 
-/** False while an unchanged position has a known cause. A restore reports no progress; if it fails, it reports a fault. */
+/**
+ * True if the member's position is expected to change. False while there is a known reason why it does not, for example
+ * while the member restores a snapshot. A restore reports no progress, but it reports a fault if it fails.
+ */
 function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);
   return ctx.host(hostId)?.state === "Up" && !ctx.isDiskFull(hostId);
 }
 
-/** Returns undefined while the member advances well enough. */
+/** Returns whether the member is stalled or much too slow, or undefined if it advances well enough. */
 export function checkProgress(
   ctx: PlanContext,
   follower: Follower,
@@ -167,8 +175,8 @@ export function checkProgress(
 }
 
 /**
- * A host sends and receives only a few snapshots at a time, so a transfer may be queued. The transfers ahead of it have
- * their own progress records.
+ * True if the transfer may be queued behind other transfers, because a host sends and receives only a few snapshots at
+ * a time. The transfers ahead of it are judged by their own progress records.
  */
 function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolean {
   const others = ctx.additions.streams.filter(({ shardId }) => shardId !== shard.shardId);
@@ -177,15 +185,16 @@ function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolea
 }
 
 /**
- * Hundreds of small transfers queue for one host, and finish too quickly to appear in reports. As long as some of them
- * complete, the queue is moving.
+ * True if this small shard may be queued behind other small transfers to the same host. Hundreds of them can be queued,
+ * and each finishes too quickly to appear in reports. So the queue counts as moving for as long as some of them
+ * complete.
  */
 function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: Follower): boolean {
   const sinceDoneMs = ctx.additions.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
   return sinceDoneMs <= ctx.view.config.timing.suspectMs && transferWeight(ctx.view, shard.shardId) < 1;
 }
 
-/** True if the sender is known to be slow, or is as slow to two other hosts. */
+/** True if the leader's host is known to be slow, or if its transfers to at least two other hosts are all slow too. */
 function isSenderSlow(ctx: PlanContext, { leader, hostId }: Follower, belowBytesPerSecond: number): boolean {
   if (ctx.slow.hosts.has(leader.hostId)) return true;
   const others = ctx.additions.streams.filter(({ from, to }) => from === leader.hostId && to !== hostId);
@@ -194,7 +203,8 @@ function isSenderSlow(ctx: PlanContext, { leader, hostId }: Follower, belowBytes
 }
 
 /**
- * The speed at which the host is known to receive: the sum of its running transfers, or the speed of a finished one.
+ * Returns the speed in bytes per second at which the host is known to receive: the sum of its running transfers, or the
+ * speed of a finished transfer if that is higher.
  */
 function speedTo(ctx: PlanContext, hostId: HostId): number {
   const running = ctx.additions.streams.reduce(

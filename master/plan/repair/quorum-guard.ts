@@ -1,8 +1,8 @@
 /**
- * The last check before every membership change (M1). It refuses a step if the live, caught-up voters and
- * witnesses are fewer than the quorum, now or in the resulting configuration. It also refuses to remove the last live
- * voter that applies entries, because witnesses hold no data. It uses only the facts and the change, so it does not depend on any other
- * decision.
+ * The last check before every membership change (simulator invariant M1). It refuses a step if the live, caught-up
+ * voters and witnesses are fewer than the quorum, now or in the resulting configuration. It also refuses to remove the
+ * last live voter that applies entries, because witnesses hold no data. It uses only the shard's facts and the change,
+ * so it does not depend on any other decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { makesNoProgress } from "../member-condition.js";
@@ -11,7 +11,7 @@ import type { GuardObstacle, GuardWait } from "../waits.js";
 
 export type MembershipStep =
   | { readonly kind: "addNonVoting" }
-  /** A witness votes from the start, but does not run yet. */
+  /** A new witness counts towards the quorum size as soon as it is added, although it does not run yet. */
   | { readonly kind: "addWitness" }
   | { readonly kind: "promote"; readonly replicaId: ReplicaId }
   | { readonly kind: "remove"; readonly replicaId: ReplicaId };

@@ -11,7 +11,10 @@ import { finding, NO_WAITS } from "../waits.js";
 import type { Backlog } from "./backlog.js";
 import { commit } from "./host-requests.js";
 
-/** A shard that needs an operation. It has a `pass` if this cycle has checked it, and otherwise its earlier `place`. */
+/**
+ * A shard that needs an operation. `pass` is the result of its check, if this planning pass has checked it. Otherwise
+ * `place` is its queue entry from an earlier pass.
+ */
 export interface QueuedShard {
   readonly shardId: ShardId;
   readonly margin: number;
@@ -20,7 +23,10 @@ export interface QueuedShard {
   readonly place: QueuePlace | undefined;
 }
 
-/** Smallest margin first, then the longest waiting time. */
+/**
+ * Returns the shards that need an operation. Those closest to losing their quorum (with the smallest margin) come
+ * first, and then those that have waited the longest.
+ */
 export function listQueue(ctx: PlanContext, checks: ShardChecks): QueuedShard[] {
   const queue: QueuedShard[] = [];
   for (const pass of checks.passes) {
@@ -39,7 +45,7 @@ export function repairsMaxOf({ db, detector }: PlanView): number {
   return Math.max(1, Math.floor(db.limits.repairsMax * detector.repairFraction));
 }
 
-/** Counts the shards that a limit holds back in `backlog`. */
+/** Opens operations for the queued shards, in order. Shards that have to wait for a limit are counted in `backlog`. */
 export function* openQueued(
   ctx: PlanContext,
   checks: ShardChecks,
@@ -50,7 +56,7 @@ export function* openQueued(
   for (const { shardId, pass, place } of queue) {
     yield;
     if (place !== undefined && staysQueued(ctx, shardId, place, backlog)) continue;
-    // An operation is only ever opened from facts of this cycle.
+    // Check a skipped shard now, because an operation must never be opened from the facts of an earlier pass.
     const checked = pass ?? checks.checkSkipped(shardId);
     const action = checked && openWanted(ctx, checked, checks, backlog);
     if (action !== undefined) actions.push(action);

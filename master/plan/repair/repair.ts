@@ -1,11 +1,11 @@
 /**
- * Decides which operation a shard needs, by a list of checks. The result is only a request: plan.ts opens the operations,
- * smallest margin first, within the limits.
+ * Decides which operation a shard needs, by running a list of checks. The result is only a request: plan.ts opens the
+ * operations within the limits, first for the shards that are closest to losing their quorum.
  *
- * A replacement never weakens the shard: add as non-voting → join → catch up → promote and remove the old one, in the
- * order that replacement.ts explains. A non-voting member that a canceled operation left behind is reused, so that its
- * data is not copied again. A lost or unreliable voter is replaced by another non-voting member if possible
- * (`chooseNonVoterToPromote`).
+ * A replacement never weakens the shard. The new replica is added as a non-voting member, starts, and catches up. Then
+ * it is promoted and the old member is removed, in the order that replacement.ts explains. A non-voting member that a
+ * canceled operation left behind is reused, so that its data is not copied again. If possible, a lost or unreliable
+ * voter is replaced by promoting an existing non-voting member (`chooseNonVoterToPromote`).
  */
 
 import { counted } from "../../../shared/text/count.js";
@@ -37,12 +37,12 @@ import { restartInPlace } from "./stalled.js";
 
 export type Decision =
   | { readonly wantedOperation: WantedOperation }
-  /** Something is needed but cannot be done now; empty = nothing is needed. */
+  /** Why a needed operation cannot be opened now. The list is empty if the shard needs no operation. */
   | { readonly waiting: readonly Wait[] };
 
 const NOTHING: Decision = { waiting: NO_WAITS };
 
-/** Returns undefined if the shard does not have this problem. The next check then runs. */
+/** Checks a shard for one kind of problem. Returns undefined if the shard does not have it, and the next check runs. */
 type Check = (ctx: PlanContext, facts: ShardFacts) => Decision | undefined;
 
 /** The most urgent problem comes first. A shard has one operation at a time, so only the first finding counts. */
@@ -64,14 +64,20 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   return NOTHING;
 }
 
-/** A useless non-voting member may occupy the only host that could take a new voter, and removing it risks nothing. */
+/**
+ * Removes a non-voting member that is lost, must leave, or has just failed. This check comes first, because the member
+ * may occupy the only host that could take a new voter, and removing it risks nothing.
+ */
 function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): Decision | undefined {
   const failedId = facts.shard.failure?.replicaId;
   const stray = facts.nonVotings.find((m) => m.lost || m.eviction !== undefined || m.replicaId === failedId);
   return stray && removing(facts, stray, `non-voting member ${describe(stray)}`);
 }
 
-/** Comes before `addMissingVoter`, because a voter that is added beside a lost one could raise the quorum (M9). */
+/**
+ * Replaces a lost voter, or removes a lost witness. This check comes before `addMissingVoter`, because adding a voter
+ * while a lost voter is still a member could raise the quorum (simulator invariant M9).
+ */
 function replaceLostMember(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
   const [lost] = lostVoting(facts);
   if (lost === undefined) return undefined;
@@ -86,7 +92,9 @@ function addMissingVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefi
     : undefined;
 }
 
-/** An unhealthy voter goes before one that is only drained, which still serves the shard well. */
+/**
+ * Replaces a voter that must leave. An unhealthy voter goes before a voter on a draining host, which still works well.
+ */
 function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
   const evicted =
     facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m)) ??
@@ -94,7 +102,7 @@ function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): Decision | un
   return evicted && replaceOrRemove(ctx, facts, evicted, `leaving ${describe(evicted)}`);
 }
 
-/** A shard with more voters than it wants needs no replacement. */
+/** Replaces the voter, or only removes it if the shard has more voters than its spec asks for. */
 function replaceOrRemove(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, reason: string): Decision {
   if (facts.voters.length > facts.shard.spec.voters) return removing(facts, oldMember, reason);
   return adding(ctx, facts, { kind: "replace", reason, oldMember });
@@ -108,8 +116,11 @@ function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): Decision | undef
 }
 
 /**
- * Witnesses that were added manually count, but are never removed. A new witness votes before it runs. So a lost one is
- * removed first, which does not make the quorum harder to reach; adding first would. A live one is removed last.
+ * Adds and removes witnesses to match the spec. Witnesses that were added manually count, but are never removed.
+ *
+ * A new witness counts towards the quorum size before it runs. So a lost witness is removed before its replacement is
+ * added, because adding first would make the quorum harder to reach. A live witness is removed after its replacement is
+ * added.
  */
 function fixWitnesses(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
   const { witnesses, shard } = facts;
@@ -134,14 +145,14 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): Decision | undefined
   const actual = facts.nonVotings.length;
   const surplus = surplusOf(facts).at(-1);
   const what = `${counted(actual, "non-voting member")}, wanted ${wanted}`;
-  // A member that fits no slot is removed only after one that fits has been added.
+  // A member that the placement rules do not want is removed only after a member that they do want has been added.
   if (surplus !== undefined && (missing.length === 0 || actual > wanted)) return removing(facts, surplus, what);
   if (missing.length === 0) return undefined;
   const names = [...new Set(missing.map((slot) => slot.name))].join(", ");
   return adding(ctx, facts, { kind: "addNonVoting", reason: `${what}: missing ${names}` });
 }
 
-/** A non-voting member that a canceled operation left behind. It is removed even while the shard is held. */
+/** Removes a non-voting member that a canceled operation left behind. This is done even while the shard is on hold. */
 export function removeLeftoverNonVoter(facts: ShardFacts): Decision {
   const ours = surplusOf(facts)
     .filter((m) => facts.shard.dataSets.has(m.replicaId))
@@ -156,15 +167,17 @@ function describe(m: MemberFacts): string {
   return `replica ${m.replicaId} on ${m.hostId} (${why})`;
 }
 
-/** A member that is evicted for its trouble is described by that trouble instead. */
+/**
+ * Describes why a member must leave. It is not used for "applyOverdue", which is described by the member's `trouble`.
+ */
 function evictionText(eviction: Eviction): string {
   if (eviction === "hostFailing") return "its host keeps failing";
   return eviction === "lagging" ? "it does not catch up" : "its host is draining";
 }
 
 /**
- * The best extra voter to remove: not live, then unhealthy, then not the leader, then the one whose removal
- * improves the spread most, then the one on the host with the most replicas, then the oldest.
+ * Chooses the surplus voter to remove. In order of priority, it prefers a voter that is not live, is unhealthy, is not
+ * the leader, improves the spread most by leaving, is on the host with the most replicas, and is the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
   const rank = (m: MemberFacts): readonly number[] => {
@@ -218,11 +231,14 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): 
   return { kind: "retryDelay", operationId: failure.operationId, reason: failure.reason };
 }
 
-/** Makes a voter of a non-voting member, which has the data already. */
+/**
+ * Builds an operation that promotes an existing non-voting member, which has the data already. Undefined if none fits.
+ */
 function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): Built | undefined {
   if (roleOf(need) !== "voter") return undefined;
   const { oldMember } = need;
-  // A non-voting member that the spec wants must itself be replaced afterwards. That is worth it only in an emergency.
+  // If a non-voting member that the spec asks for is promoted, another one must be added afterwards. That is worth it
+  // only in an emergency.
   const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isUnreliable(oldMember));
   const reused =
     findReusableNonVoter(facts) ?? (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined);
@@ -233,7 +249,8 @@ function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): Built | 
   const { oldMember } = need;
   const placement = chooseHost(ctx, facts, need);
   if (!("place" in placement)) return fallBackWithoutHost(ctx, facts, oldMember, placement);
-  // The only free host has just failed as a target. The host of a voter that has lost its data is the better choice.
+  // If the only free host has just failed as a target, prefer the host of the old voter that has lost its data. Remove
+  // that voter first, so that its host becomes free.
   const hasJustFailed = placement.place.hostId === facts.shard.failure?.hostId;
   if (hasJustFailed && oldMember && canTakeItsPlace(ctx, oldMember) && canRemoveFirst(facts, oldMember))
     return buildRemoval(facts, oldMember);
@@ -258,7 +275,10 @@ function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): Placement 
   });
 }
 
-/** If no host will become free soon, the old member's own host is the only remedy. */
+/**
+ * Handles a replacement for which no host is available. Unless a host will become free soon, the only remedy is the old
+ * member's own host: restart the member there, or remove it first so that its host can take the new replica.
+ */
 function fallBackWithoutHost(
   ctx: PlanContext,
   facts: ShardFacts,
@@ -288,7 +308,10 @@ function buildRemoval(facts: ShardFacts, member: MemberFacts): Built {
   return { kind: "remove", steps: [step("remove", placeOf(facts, member))] };
 }
 
-/** Fills the first slot for which a host is available, so that one group without hosts does not block the others. */
+/**
+ * Chooses a host for the new replica. For a non-voting member, it tries each missing member in turn, so that one
+ * `replica:` group without suitable hosts does not block the other groups.
+ */
 function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): Placement {
   const slots = request.role === "nonVoting" ? facts.nonVoterSlots.missing : [];
   let first: Placement | undefined;
@@ -300,29 +323,33 @@ function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementReque
   return first ?? placeReplica(ctx, request);
 }
 
-/** Non-voting members that fill no slot. */
+/** Returns the non-voting members that neither the spec nor the placement rules ask for. */
 function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFacts[] {
   return nonVotings.filter((m) => nonVoterSlots.surplus.includes(m.replicaId));
 }
 
 /**
- * If no other host is left, a voter whose host is alive but whose data is gone may be removed first, so that its host
- * can take the new replica (two members never share a host). This costs nothing, as the voter could never help a quorum
- * again. A voter on a silent host stays, because it may return with its data.
+ * True if the old voter may be removed before its replacement is added. If no other host is left, that lets its own
+ * host take the new replica (two members never share a host). It is allowed if the voter's host is alive but its data
+ * is gone, because such a voter can never help to form a quorum again. A voter on a silent host stays, because it may
+ * return with its data.
  */
 function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts): boolean {
   if (!isExpendable(oldMember)) return false;
   return guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId }) === undefined;
 }
 
-/** A surplus non-voting member on a live host. Reusing it avoids copying the data again. */
+/** Finds a surplus non-voting member on a live host. Promoting it avoids copying the data again. */
 function findReusableNonVoter(facts: ShardFacts): MemberFacts | undefined {
   const works = (m: MemberFacts): boolean =>
     (m.condition === "running" || m.condition === "stopped") && facts.shard.dataSets.has(m.replicaId);
   return surplusOf(facts).find(works);
 }
 
-/** All steps of an operation. Replica id 0 in `place` stands for a replica that is yet to be created. */
+/**
+ * Builds the steps of an operation that adds the replica at `place`, and removes `oldMember` if it is given. A replica
+ * id of 0 in `place` stands for a replica that is yet to be created.
+ */
 export function stepsFor(
   kind: OperationKind,
   place: ReplicaPlace,
@@ -348,13 +375,14 @@ function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly
 type Placed = Pick<MemberFacts, "hostId">;
 
 /**
- * Chooses a non-voting member that takes the place of a lost or unreliable voter. It has the data already, so the shard is
- * fully replicated within seconds. The non-voting member is replaced afterwards.
+ * Chooses a non-voting member to promote in place of a lost or unreliable voter, or returns undefined if none is
+ * suitable. The member has the data already, so the shard is fully replicated within seconds. A new non-voting member
+ * is added afterwards.
  *
- * Invariant: the placement rules for voters hold afterwards as before. Members of a group (`replica:…`) are never
- * chosen, because their hosts were selected for another purpose. Nor is a member chosen while a free host would spread
- * the voters better: its own replacement could take that host, and no voter could move there any more. Of the others, the one
- * is chosen that shares the fewest failure domains with the remaining voters; undefined = none may vote.
+ * Invariant: the promotion does not break the placement rules for voters. Members of a group (`replica:…`) are never
+ * chosen, because their hosts were selected for another purpose. No member is chosen while a free host would spread the
+ * voters better: the new non-voting member could take that host, and no voter could move there any more. Among the
+ * remaining candidates, the member that shares the fewest failure domains with the other voters is chosen.
  */
 export function chooseNonVoterToPromote(
   ctx: PlanContext,

@@ -1,11 +1,12 @@
 /**
  * Orders the last two steps of a replacement: the promotion of the new member, and the removal of the old one.
  *
- * Invariant (M9): while a lost voter is replaced, each step survives every set of further failures that the shard
- * survived before it. With an odd number of voters and witnesses, a promotion raises the quorum. Three voters of which
- * one is lost would become four with a quorum of three, and the shard would depend on the new member. So the lost voter
- * is removed first, which never raises the quorum. With an even number the promotion leaves the quorum as it is, and
- * comes first. It also comes first if the old voter runs, as the shard would be weaker without it.
+ * Invariant (M9 in the simulator): while a lost voter is replaced, no step makes the shard vulnerable to failures that
+ * it would have survived before that step. With an odd number of voters and witnesses, a promotion raises the quorum.
+ * For example, three voters of which one is lost would become four with a quorum of three, and the shard would depend
+ * on the new member. So the lost voter is removed first, which never raises the quorum. With an even number, the
+ * promotion leaves the quorum as it is, and comes first. The promotion also comes first if the old voter runs, because
+ * the shard would be weaker without that voter.
  *
  * The order is decided again in every pass, whatever the order of the recorded steps. The old voter may die or return
  * during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
@@ -23,7 +24,7 @@ export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolea
   return (voters.length + witnesses.length) % 2 === 1;
 }
 
-/** The step to take when `current` is the recorded one, or what the operation waits for. */
+/** Returns the step to take now, which may differ from the recorded step `current`, or what the operation waits for. */
 export function stepToTake(
   ctx: PlanContext,
   facts: ShardFacts,
@@ -36,8 +37,8 @@ export function stepToTake(
   const [newMember, old] = [memberOf("join"), memberOf("remove")];
   if (newMember === undefined || old === undefined) return current;
   const promotion = newMember.role === "nonVoting" ? stepOf("promote") : undefined;
-  // Before the promotion even a lost voter stays. If the new member fails, the old voter may still return with its
-  // data.
+  // While the new member is not live and not promoted, even a lost voter stays. If the new member fails, the old voter
+  // may still return with its data.
   if (!newMember.live && (promotion !== undefined || old.live)) {
     return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
   }
@@ -51,9 +52,9 @@ export function stepToTake(
 }
 
 /**
- * True if the old voter contributes nothing to the quorum; undefined if that is not known yet. A voter that has to
- * leave anyway need not wait until its host is Down. The leader's report decides, once the leader has had enough time
- * to notice a silence and to report it.
+ * True if the old voter contributes nothing to the quorum; undefined if that is not known yet. The voter has to leave
+ * anyway, so there is no need to wait until its host is Down. Instead the leader's report decides, once the leader has
+ * had enough time to notice a silence and to report it.
  */
 function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
   if (old.lost) return true;
@@ -65,12 +66,13 @@ function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFact
   const hasWaited = timers.hasLasted("unheard", 2 * memberSilentMs, leader?.info.term);
   const progress = leader?.info.progress.find(({ replicaId }) => replicaId === old.replicaId);
   if (progress !== undefined && progress.silentMs > memberSilentMs) return hasWaited || undefined;
-  // A leader can restart its count of the silence without hearing the voter, for example after a stall of its own process.
-  // So a short silence proves nothing until the leader has again had time to notice a long one.
+  // A leader can reset its measurement of the silence without hearing from the voter, for example after its own process
+  // has stalled. So a short reported silence proves nothing until the leader has again had time to notice a long
+  // silence.
   return timers.hasLasted("heardByLeader", 2 * memberSilentMs, leader?.info.term) ? false : undefined;
 }
 
-/** Voters, and witnesses that masters have added, that count towards the quorum but will never answer. */
+/** Returns the lost members that count towards the quorum size: voters, and witnesses that the masters have added. */
 export function lostVoting({ voters, witnesses, shard }: ShardFacts): readonly MemberFacts[] {
   return [...voters, ...witnesses.filter((m) => shard.dataSets.has(m.replicaId))].filter((m) => m.lost);
 }

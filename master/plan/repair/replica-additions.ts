@@ -1,6 +1,6 @@
 /**
- * The recent and open operations that add a replica, and what they show about their target hosts. Operations are
- * replicated state, so a new leading master knows them, too. This summary is built at most once per pass.
+ * Summarizes the recent and open operations that add a replica, and what they show about their target hosts. Operations
+ * are replicated state, so a new leading master knows them, too. The summary is built at most once per planning pass.
  */
 import type { CopyProgress } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -43,8 +43,8 @@ export class ReplicaAdditions {
   readonly streams: Stream[] = [];
   readonly samples: Sample[] = [];
   /**
-   * The hosts to which a transfer has recently failed, with the note of that operation. Each further failure doubles
-   * the time for which a host stays here.
+   * The hosts to which a transfer has recently failed, each with the note of the failed operation. Each further failure
+   * doubles the time for which a host stays in this map.
    */
   readonly badTargets = new Map<HostId, string>();
   /** For each host, the time since a transfer to it last succeeded. */
@@ -90,7 +90,7 @@ export class ReplicaAdditions {
     this.samples.push({ to, tookMs, bytesPerSecond: (1_000 * sizeBytes) / tookMs });
   }
 
-  /** The additions to this shard within the last `failCoolMaxMs`. */
+  /** Returns the operations that have added or are adding a replica to this shard, within the last `failCoolMaxMs`. */
   of(shardId: ShardId): readonly ReplicaAddition[] {
     return this.#byShard.get(shardId) ?? [];
   }

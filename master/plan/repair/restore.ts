@@ -23,12 +23,12 @@ import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { ask } from "./operation-steps.js";
 import { lossOf } from "./survivors.js";
 
-/** A directory that fits into the reason of an operation: an absolute path without blanks. */
+/** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
 export const SOURCE = /^\/\S{1,299}$/;
 
 export interface RestoreSpec {
   readonly hostId: HostId;
-  /** Commands that end the operation waiting for the lost leader, if there is one, and open the restore. */
+  /** The commands to propose. They cancel the shard's open operation, if there is one, and open the restore. */
   readonly commands: readonly Command[];
   /** Silent hosts of former members. The restore declares them lost. */
   readonly silentHosts: readonly HostId[];
@@ -39,15 +39,18 @@ export interface RestoreInput {
   readonly shardId: ShardId;
   /** Directory of the export, as hosts see it. Must match `SOURCE`. */
   readonly from: string;
-  /** Reason and author, for the history. */
+  /** The reason for the restore and who requested it, for the operation's history. */
   readonly why: string;
-  /** The host that has the export, if only one has it. */
+  /** The host that must restore the shard, for the case that only this host has the export. */
   readonly hostId?: HostId | undefined;
 }
 
 /**
- * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN, DL_ERR_REJECTED if a member with data exists,
- * DL_ERR_UNSAFE if a silent one runs, DL_ERR_SHARD_NOT_READY if that is not known yet, and DL_ERR_NOT_PLACEABLE.
+ * Validates a restore from an export, and builds its commands. It throws:
+ * - DL_ERR_REJECTED if a member with data exists,
+ * - DL_ERR_UNSAFE if a member on a silent host still runs,
+ * - DL_ERR_SHARD_NOT_READY if that is not known yet,
+ * - DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN or DL_ERR_NOT_PLACEABLE.
  */
 export function planRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestoreSpec {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
@@ -131,8 +134,8 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
   }
   if (loss.allLost === undefined) return waiting(doing, { kind: "lossUnproven", evidence: loss.text });
-  // An abandoned restore may have created its replica after all, and that host may return. The two must not share a
-  // lineage.
+  // An abandoned restore may have created its replica after all, and that host may return. Skip one lineage per
+  // failure, so that the old and the new replica never share a lineage.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isCopyGivenUp(failure.reason) ? failure.count : 0;
   return ask({ ctx, facts, operation, doing }, hostId, replicaId, {

@@ -1,9 +1,10 @@
 /**
- * Starts a new shard: sends CREATE to every initial member until all of them run. The initial membership is fixed, as
- * shard 0 stores it before the first CREATE. If a host cannot start its replica, a later membership change replaces it.
+ * Starts a new shard, by sending a create request to the host of every initial member until all members run. The
+ * initial membership is fixed, because shard 0 stores it before the first request. If a host cannot start its replica,
+ * a later membership change replaces that replica.
  *
- * A CREATE is fenced with the data set for which the place was chosen, and is never sent for a replica that ran before:
- * an initial member that lost its data must not vote again under its old id.
+ * A create request is valid only on the data set that was recorded for the replica, and is never sent for a replica
+ * that has run before: an initial member that has lost its data must not vote again under its old id.
  */
 
 import { counted } from "../../../shared/text/count.js";

@@ -2,9 +2,9 @@
  * Executes the recovery that an operator confirmed after a loss of quorum: asks the survivor's host to continue alone,
  * until the survivor leads in the next lineage. After that, normal repair adds the missing members.
  *
- * Invariants: no request is sent while a quorum exists, another survivor has a more complete log, or a lost member is
- * known to run. A pause, a hold or a large outage does not stop a recovery, because those are the situations that it is
- * meant for. Only reports complete it, so a new master can continue it.
+ * Invariants: no request is sent while a quorum exists, while another survivor has a more complete log, or while a lost
+ * member is known to run. A paused scheduler, a hold or a large outage does not stop a recovery, because recovery is
+ * meant for those situations. Only host reports complete the recovery, so a new leading master can continue it.
  */
 import type { Operation, ReplicaPlace } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

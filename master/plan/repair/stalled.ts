@@ -1,10 +1,11 @@
 /**
- * Handles replicas that run but do not keep up with their shards (`ApplyTrouble`). Such a replica still votes and
- * stores entries, so it counts towards the quorum and for a recovery. It never gets the leadership. After `downAfter`
- * it has to leave, like a replica on a drained host: its replacement is added and promoted first. A damaged replica has
- * to leave immediately, and is removed first if no other host is free (`canRemoveFirst` in repair.ts).
+ * Handles replicas that run but do not apply entries in time, or have damaged data (`ApplyTrouble`). Such a replica
+ * still votes and stores entries, so it counts towards the quorum and can be the survivor in a recovery. It never gets
+ * the leadership. After `downAfter` it has to leave, like a replica on a draining host: its replacement is added and
+ * promoted first. A damaged replica has to leave immediately, and is removed first if no other host is free
+ * (`canRemoveFirst` in repair.ts).
  *
- * Invariants (M12):
+ * Invariants (M12 in the simulator):
  * - A replica is replaced only if another voter does better. A command that hangs on all replicas changes nothing.
  * - It is removed only after its replacement has applied the entry at which its trouble began.
  * - It is restarted only while the other members are a quorum without it.
@@ -18,12 +19,14 @@ import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 
-/** The shard's leader answers no client, and would not apply a membership change. */
+/**
+ * True if the shard's leader makes no progress, so that it answers no client and would not apply a membership change.
+ */
 export function isLeaderStalled({ leader }: ShardFacts): boolean {
   return leader !== undefined && makesNoProgress({ trouble: leader.info.trouble });
 }
 
-/** One line for each member with a trouble. */
+/** Returns one line for each member that does not apply entries in time or has damaged data. */
 export function troubleLines(facts: ShardFacts | undefined): string[] {
   return (facts?.members ?? []).flatMap(({ replicaId, hostId, trouble }) =>
     trouble === undefined ? [] : [`replica ${replicaId} on ${hostId} is ${troubleText(trouble)}`],
@@ -31,8 +34,8 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
 }
 
 /**
- * Tells the operator how long a member with a `trouble` may stay. Empty if there is none, or if it is already being
- * replaced.
+ * Returns a wait that tells the operator after how long a stalled or slow member will be replaced. The result is empty
+ * if there is no such member, or if it is already being replaced.
  */
 export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
@@ -41,7 +44,10 @@ export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): rea
   return isWaitedFor ? [{ kind: "troubleGrace", graceMs: ctx.view.config.timing.downMs }] : NO_WAITS;
 }
 
-/** Why the new member cannot take the place of the old one yet; undefined if it can. */
+/**
+ * Returns why the new member cannot replace the old member yet: it must first apply the entry at which the old member's
+ * `trouble` began. Undefined if it can.
+ */
 export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
   if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))
     return undefined;
@@ -50,11 +56,11 @@ export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberF
 
 export interface Restart {
   readonly action: PlannedAction | undefined;
-  /** What is done in place of a replacement, or what an operator can do. */
+  /** The wait to show. It says what is done instead of a replacement, or what an operator can do. */
   readonly wait: Wait;
 }
 
-/** The remedy for a stalled member that no other host can replace. A restart keeps its log and its votes. */
+/** Restarts a stalled member that no other host can replace, if that is safe. A restart keeps its log and its votes. */
 export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Restart {
   const { replicaId, hostId, trouble, live } = member;
   const wait = { kind: "stalledRestart", replicaId, hostId } as const;
@@ -63,7 +69,8 @@ export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: Memb
   if (facts.margin < (live ? 1 : 0)) {
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
-  // A member whose restart has only just been requested is still live in the reports, so `margin` is too high.
+  // Restart only one member at a time. A member whose restart has only just been requested is still live in the
+  // reports, so `margin` is too high.
   const { shardId } = facts.shard;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
   const other = facts.members.find(

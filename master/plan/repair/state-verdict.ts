@@ -1,24 +1,24 @@
 /**
  * Compares the state hashes of a shard's replicas at one log index.
  *
- * Invariant: a replica is called diverged only if a majority of the shard's voters, and of all replicas that answered,
- * agree on another hash. Without a majority the state machine is not deterministic, or an entry is poisoned; replacing
- * a replica would copy the damage.
+ * Invariant: a replica is called diverged only if a majority of the shard's voters, and a majority of all replicas that
+ * answered, agree on another hash. Without such a majority, either the state machine is not deterministic or a log
+ * entry is poisoned. Replacing a replica would then only copy the damage.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 
-/** Answer of one member with data. */
+/** The state hash that one member with data has returned in a scrub. */
 export interface StateAnswer {
   readonly replicaId: ReplicaId;
   readonly votes: boolean;
-  /** Undefined: the member has no hash to compare, for the reason in `why`. */
+  /** Undefined if the member has no hash to compare. `why` then gives the reason. */
   readonly hash: string | undefined;
   readonly why: string;
 }
 
 export interface Verdict {
   readonly kind: "equal" | "unchecked" | "diverged" | "poisoned";
-  /** Replicas that differ from the majority; otherwise empty. */
+  /** The replicas that differ from the majority. Empty unless `kind` is "diverged". */
   readonly replicaIds: readonly ReplicaId[];
   readonly text: string;
 }

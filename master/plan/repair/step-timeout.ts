@@ -1,6 +1,6 @@
 /**
- * The timeouts of the steps that wait for a new member. They apply even if no other host could take the replica;
- * bad-target.ts has the stricter limits for the case that one could. Steps that send a request are limited by their
+ * The timeouts of the steps that wait for a new member. They apply even if no other host could take the replica.
+ * bad-target.ts has stricter limits for when another host is available. Steps that send a request are limited by their
  * number of attempts instead.
  */
 import type { Operation } from "../../db/index.js";
@@ -30,7 +30,8 @@ export function checkStepTimeout(
   // A member that had caught up may lag again or be cut off, while its host continues to report.
   if (progress !== undefined && ctx.nowMs - progress.notLiveSinceMs >= catchUpStallMs)
     return { state: "canceled", note: `the new replica ${replicaId} is down or has not caught up` };
-  // That timeout starts again whenever the member is live for a moment, so an optional move also has a total limit.
+  // The timeout above starts again whenever the member is live for a moment. A move is optional, so it also has a limit
+  // on the total time.
   const isPromoting = kind === "move" && stepKind === "promote" && role !== "voter";
   if (isPromoting && ctx.memory.shard(shardId).hasLasted("promoting", 2 * progressMs, operationId))
     return { state: "failed", note: "the new replica does not stay live long enough to be promoted" };

@@ -8,7 +8,8 @@
  * that it was committed.
  *
  * Invariant: a member does not count as lost before its silent host has been probed, or while it is known to run,
- * unless the operator gives up its host by name. It may have writes that no survivor has, and may acknowledge more.
+ * unless the operator explicitly abandons its host. Such a member may have writes that no survivor has, and may
+ * acknowledge more.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";
@@ -38,7 +39,7 @@ export interface LostMember {
   readonly hostId: HostId;
   readonly role: Role;
   readonly why: string;
-  /** Its host is silent. The replica may still run without being visible to the masters. */
+  /** True if the member's host is silent. The replica may still run without being visible to the masters. */
   readonly silent: boolean;
   /** The member is known to run with its data. */
   readonly runs: boolean;
@@ -72,7 +73,7 @@ export interface NoLoss {
 
 const NOBODY: ReadonlySet<HostId> = new Set();
 
-/** The hosts to ask before a shard is declared lost: the hosts of its members that do not report. */
+/** Returns the silent hosts of the shard's members. They must be probed before the shard is declared lost. */
 export function silentMemberHosts({ db, detector, reports }: PlanView, shardId: ShardId): HostId[] {
   if (new CurrentReports({ detector, reports }).leaderOf(shardId) !== undefined) return [];
   const memberships = [
@@ -83,7 +84,10 @@ export function silentMemberHosts({ db, detector, reports }: PlanView, shardId: 
   return [...new Set(hostIds)].filter((hostId) => detector.hosts.get(hostId)?.fresh !== true);
 }
 
-/** The loss of one shard, as shown to an operator. */
+/**
+ * Determines the survivors and the lost members of a shard without a quorum, or returns why no recovery can start.
+ * `givenUp` contains the hosts that the operator abandons even if they still run.
+ */
 export function shardLoss(view: PlanView, shardId: ShardId, givenUp = NOBODY): ShardLoss | NoLoss {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone) {
@@ -133,7 +137,7 @@ export function lossOf(ctx: PlanContext, shard: ShardRecord, givenUp = NOBODY): 
   };
 }
 
-/** The most complete log first; then voters, then the lower id. */
+/** Orders survivors by the most complete log first, then voters before non-voting members, then by lower id. */
 function compareSurvivors(a: Survivor, b: Survivor): number {
   return (
     b.logEnd.term - a.logEnd.term ||
@@ -148,7 +152,10 @@ export function holdsMore({ logEnd: a }: Survivor, { logEnd: b }: Survivor): boo
   return a.term > b.term || (a.term === b.term && a.index > b.index);
 }
 
-/** A membership that a member has applied was committed, even if its leader failed before the masters learned of it. */
+/**
+ * Returns the newest membership that is confirmed or that a member reports. A membership that a member has applied was
+ * committed, even if its leader failed before the masters learned of it.
+ */
 function newestMembership(ctx: PlanContext, shard: ShardRecord): Membership | undefined {
   let newest = shard.confirmed;
   for (const { info } of ctx.current.replicasOf(shard.shardId)) {
@@ -158,7 +165,7 @@ function newestMembership(ctx: PlanContext, shard: ShardRecord): Membership | un
   return newest;
 }
 
-/** Commit index in the last report, even if the host is silent now. */
+/** Returns the commit index in the member's last report, even if its host is silent now. */
 function commitOf(ctx: PlanContext, shardId: ShardId, { hostId, replicaId }: MemberFacts): Index {
   return ctx.view.reports.replicaOn(hostId, shardId, replicaId)?.commit ?? 0;
 }
@@ -225,7 +232,10 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
   return { member, state: "unsure", why: `the host of replica ${member.replicaId}, ${member.hostId}, is being asked` };
 }
 
-/** Hosts before version 0.4 cannot relay a probe, but they report which hosts they are connected to. */
+/**
+ * Returns a warning if a reporting host still has a connection to the member's host. This covers hosts before version
+ * 0.4, which cannot relay a probe but do report their connections.
+ */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   for (const { hostId: peer, contacts } of ctx.current.all()) {
     const isReached = contacts?.some((contact) => contact.hostId === hostId && contact.connected);
@@ -246,8 +256,8 @@ function statusIfPresent(ctx: PlanContext, { shard }: ShardFacts, member: Member
 }
 
 /**
- * Without a leader, no second source can confirm that a silent host is down. The operator who requests the recovery
- * takes the place of that source.
+ * Classifies a member on a silent host. Normally a host is down only if a shard leader cannot reach it either. Without
+ * a leader, the operator's request for the recovery replaces that confirmation.
  */
 function statusOfSilent(
   ctx: PlanContext,

@@ -1,6 +1,7 @@
 /**
- * How much of the limits for concurrent repairs and moves one operation uses. Repairing a small shard is mostly waiting
- * for reports and commits, so counting it like a large one would leave the hosts idle.
+ * Computes the weight of an operation, which is how much it counts towards the limits on concurrent repairs and moves.
+ * Repairing a small shard is mostly waiting for reports and commits, so counting it like a large shard would leave the
+ * hosts idle.
  *
  * Invariant: a weight of 1 stands for about `LARGE_BYTES` of small shards (at most twice that, if their snapshots and
  * their logs are equally large), so the limits also bound the bytes in flight.
@@ -15,7 +16,8 @@ export const LARGE_BYTES = 4 * 1024 * 1024;
 export const SMALL_SHARDS_PER_SLOT = 32;
 
 /**
- * An operator who has changed a limit expects it to count operations, so weights apply only with the default limits.
+ * True if the repair limits have their default values. Weights apply only then, because an operator who has changed a
+ * limit expects it to count whole operations.
  */
 function hasDefaultCopyLimits({ repairsMax, repairsPerHostMax }: MasterLimits): boolean {
   return repairsMax === DEFAULT_LIMITS.repairsMax && repairsPerHostMax === DEFAULT_LIMITS.repairsPerHostMax;
@@ -26,7 +28,7 @@ export function transferWeight({ db, reports }: PlanView, shardId: ShardId): num
   const leader = hasDefaultCopyLimits(db.limits) ? reports.lastLeaderOf(shardId)?.info : undefined;
   if (leader === undefined) return 1;
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, logBytes = 0 } = leader.load ?? {};
-  // Only shards of objects always know their size. For the others, 0 means that it has not been measured yet.
+  // Only shards of objects (which report `split`) always know their size. For other shards, 0 means not measured yet.
   if (sizeBytes === 0 && leader.split === undefined) return 1;
   // The size may be that of an old snapshot, while the heap shows what has been written since. A tiny state can
   // also have megabytes of log, for example a counter that is incremented often.

@@ -24,13 +24,13 @@ import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightOf, weightText } from "./pause.js";
 
 /**
- * The weight (pause.ts) at which a shard is split. A reported size may be too low by a quarter, so the split happens
- * before 64 MiB.
+ * The weight (a size in bytes, see `weightOf` in pause.ts) at which a shard is split automatically. A reported size may
+ * be too low by a quarter, so this value ensures that the split happens before the shard reaches 64 MiB.
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
- * Operators are warned from this weight on. `auto` splits earlier, and a split needs the operator's consent at nearly
- * twice as much.
+ * Operators are warned about shards of at least this weight (see `weightOf` in pause.ts). `--shards auto` splits shards
+ * before that. At nearly twice this weight, a split pauses the shard for so long that it needs the operator's consent.
  */
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
@@ -38,13 +38,13 @@ const SHARDS_MAX = 1_024;
 export type AutoSplit =
   /** `toward` is the number of shards that the keyspace is growing to. Without it the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
-  /** A split is due, but something prevents it. */
+  /** A split is due, but has to wait. */
   | GrowthWait;
 
 interface Part {
   readonly shardId: ShardId;
   readonly slots: number;
-  /** Undefined while no leader reports it. */
+  /** The shard's load; undefined while no leader reports it. */
   readonly load: ShardLoad | undefined;
   readonly weight: number;
 }
@@ -64,7 +64,8 @@ export function firstShardCount(view: PlanView, spec: ShardSpec): number {
 }
 
 /**
- * Undefined if the keyspace has the shards that it needs. Must only be called while none of its shards is being split.
+ * Returns the shard that should be split next, or why a due split has to wait. Undefined if the keyspace has all the
+ * shards that it needs. Must only be called while none of the keyspace's shards is being split.
  */
 export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
@@ -81,7 +82,10 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
   return { kind: "growth", keyspace: keyspace.name, reason, obstacle };
 }
 
-/** The number of shards that `auto` would split for their size, and leaves to an operator because of the pause. */
+/**
+ * Counts the shards that `--shards auto` would split for their size, but does not, because the pause would be so long
+ * that an operator must consent.
+ */
 export function countOversized(view: PlanView): number {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return [...view.db.keyspaces.values()]
@@ -91,7 +95,10 @@ export function countOversized(view: PlanView): number {
     ).length;
 }
 
-/** One line for each keyspace, with any number of shards, that has shards which should be split soon. */
+/**
+ * Returns a warning line for each keyspace that has large shards which should be split soon, with the number of such
+ * shards. It covers all keyspaces, and not only those with `--shards auto`.
+ */
 export function largeShards(view: PlanView): { readonly count: number; readonly line: string }[] {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return [...view.db.keyspaces.values()].flatMap((keyspace) => {
@@ -140,8 +147,9 @@ function densityOf({ weight, slots }: Part): number {
 }
 
 /**
- * Keys spread evenly over the slots, so the median size per slot of the other shards shows how much of this shard a
- * split could divide. The rest belongs to a few large objects.
+ * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. Keys
+ * are spread evenly over the slots, so the median size per slot of the other shards shows how much of this shard
+ * consists of ordinary objects.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);
@@ -152,7 +160,7 @@ function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | 
   return { kind: "fewObjects" };
 }
 
-/** The shards with the most slots, if there are more hosts than shards. */
+/** If there are more hosts than shards, returns the shards with the most slots as candidates for a split. */
 function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Part[]): Wish[] {
   const hosts = hostsFor(ctx, keyspace.spec);
   if (hosts.length <= parts.length) return [];
@@ -164,7 +172,7 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
   const early = lasting.length > parts.length ? undefined : ({ kind: "newHost", calmMs } as const);
   const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : ({ kind: "window" } as const);
   const reason = `there are ${hosts.length} hosts for ${counted(parts.length, "shard")}`;
-  // Ranges of equal size differ by one slot.
+  // Ranges that are as equal as possible can still differ by one slot, so those count as the widest too.
   const widest = Math.max(...parts.map(({ slots }) => slots)) - 1;
   return parts
     .filter(({ slots }) => slots >= widest)

@@ -1,7 +1,7 @@
 /**
- * During a split, a host holds the parent and its children at the same time. This file detects when a host certainly
- * lacks the disk space or heap for that, in which case even an admin request is refused. Automatic splits must also
- * pass the stricter check in placement/capacity.ts.
+ * During a split, a host stores the parent shard and its two children at the same time. This file detects when a host
+ * certainly lacks the disk space or heap for that, in which case even an admin request is refused. Automatic splits
+ * must also pass the stricter check in placement/capacity.ts.
  */
 
 import { bytesText } from "../../../shared/text/size-text.js";
@@ -13,22 +13,31 @@ import { openSplits, type SplitRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { DISK, HEAP } from "../placement/resources.js";
 
-/** On disk the children's snapshots are written first, and then their tables. */
+/**
+ * The disk space that the children need, as a multiple of the parent's size. On-disk children need it twice, because
+ * their snapshots are written first, and then their tables.
+ */
 const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
-/** Many small values use twenty times their encoded size on the heap, and long strings no more than their size. */
+/**
+ * An upper bound of heap bytes per encoded byte. Many small values use twenty times their encoded size on the heap,
+ * whereas long strings use no more than their size.
+ */
 const HEAP_FACTOR_MAX = 32;
-/** This shard's objects may use more heap per encoded byte than the host's other objects. */
+/** A safety factor, because this shard's objects may use more heap per encoded byte than the host's other objects. */
 const UNEVEN_FACTOR = 2;
-/** An on-disk child holds its tasks, messages and stored answers twice, until it has written them to its file. */
+/**
+ * An on-disk child keeps its tasks, messages and stored answers in memory twice, until it has written them to its file.
+ */
 const MIRROR_FACTOR = 2;
 /**
- * The share of the free heap for stored answers, which each split duplicates. It is half of the host's budget for
- * stored answers, above which its shards refuse commands.
+ * The fraction of the free heap that stored answers may use after the split, which duplicates them. It is half of the
+ * host's budget for stored answers, above which the host's shards refuse commands.
  */
 const COPIED_SHARE = 1 / 8;
 
 /**
- * The result completes the sentence "the host has …". Undefined if the host has enough capacity, or does not report it.
+ * Returns what the host lacks for splitting the shard, as a phrase that completes the sentence "the host has …".
+ * Undefined if the host has enough capacity, or does not report its capacity.
  */
 export function whyNoCapacity(
   ctx: PlanContext,
@@ -66,19 +75,22 @@ export function whyNoCapacity(
   return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
 }
 
-/** The split whose children the host is creating. */
+/** Returns the split whose children the host is currently creating, if there is one. */
 export function splitOn({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
   return openSplits(view.db).find(
     ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
   );
 }
 
-/** Sums over the host's shards of objects, as their leaders report them. `memoryBytes` is the size of those in memory. */
+/**
+ * Adds up the sizes of the host's shards of objects, as their leaders report them. `memoryBytes` is the size of the
+ * in-memory shards, and `copiedBytes` is the size of the stored answers that splits duplicate.
+ */
 function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {
   const held = { memoryBytes: 0, copiedBytes: 0 };
   for (const shardId of reports.shardsOn(hostId)) {
     const info = current.leaderOf(shardId)?.info;
-    // A shard that has just retired still reports its earlier load.
+    // Skip a shard that a split has just retired, because it still reports its earlier load.
     if (info?.split === undefined || info.split.phase === "retired") continue;
     if (storageOf(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;
     held.copiedBytes += info.load?.copiedBytes ?? 0;

@@ -1,4 +1,4 @@
-/** Begins the splits that keyspaces need for their wanted number of shards, one for each keyspace at a time. */
+/** Begins the splits that keyspaces need to reach their wanted number of shards. A keyspace has one split at a time. */
 import { backoffMs } from "../../../shared/backoff.js";
 import { counted } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -24,9 +24,9 @@ import {
   type SplitWish,
 } from "./split-request.js";
 
-/** The wait after an aborted split, as a multiple of `retryMs`. It doubles with each further one. */
+/** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
 const BACKOFF_RETRIES = 4;
-/** Number of shards that one pass tries, if the first ones cannot be split now. */
+/** The maximum number of a keyspace's shards that one pass tries, if the first candidates cannot be split now. */
 const WISHES_MAX = 8;
 
 interface Share {
@@ -48,13 +48,13 @@ export function growKeyspaces(ctx: PlanContext): GrowthPlan {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
     if (next === undefined) continue;
     if ("kind" in next) waits.push(next);
-    // Only one split begins per pass, so that the next pass knows which hosts it occupies.
+    // Only one split begins per pass, so that the next pass knows which hosts are busy with it.
     else if (actions.length === 0) actions.push(commit(next.command.shardId, next.command, next.command.reason));
   }
   return { actions, waits };
 }
 
-/** The split in progress, or why the next one waits; empty if none is wanted. */
+/** Describes the keyspace's split in progress, or why its next split waits. Returns "" if no split is wanted. */
 export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string {
   const open = openSplits(view.db).find((split) => split.keyspace === keyspace.name);
   if (open?.stage === "aborted") return `operation ${open.splitId} was aborted, and shard ${open.shardId} is thawed`;
@@ -77,7 +77,7 @@ export interface GrowthForecast {
   readonly against: string;
 }
 
-/** Describes the splits and the longest pause that `wanted` would cause. */
+/** Describes the splits that growing the keyspace to `wanted` shards would cause, and the longest pause among them. */
 export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted: number | "auto"): GrowthForecast {
   const ctx = contextOf(view);
   const { name, ranges, spec } = keyspace;
@@ -150,7 +150,10 @@ function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
   return sharesOf(keyspace, wanted).map(({ shardId }) => ({ keyspace, shardId, toward: wanted, reason }));
 }
 
-/** The shards that must be split for ranges as equal as possible, the widest first. */
+/**
+ * Returns the shards that must be split to get `wanted` slot ranges that are as equal as possible. The shards with the
+ * most slots come first.
+ */
 function sharesOf(keyspace: KeyspaceRecord, wanted: number): Share[] {
   if (wanted <= keyspace.ranges.length) return [];
   const shares = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]): Share => {

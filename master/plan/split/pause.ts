@@ -10,15 +10,21 @@ export const PAUSE_MS_MAX = 5_000;
  * The part of the pause that does not depend on the size: the masters' steps, and the elections in the two new shards.
  */
 const FIXED_MS = 1_000;
-/** How fast a host writes and loads the two new shards, in bytes of the size that the old one reports. */
+/** How fast a host writes and loads the two new shards, measured against the size that the old shard reports. */
 const BYTES_PER_MS: Readonly<Record<ObjectStorage, number>> = { memory: 28 * 1_024, disk: 32 * 1_024 };
-/** However small an object, a row or a task is, it takes as long as this many bytes. */
+/** Each object, row or task takes at least as long to split as this many bytes, however small it is. */
 const ITEM_BYTES: Readonly<Record<ObjectStorage, number>> = { memory: 200, disk: 500 };
 
-/** A busy host gives a split only half of its CPU time, and its disk also serves the other shards. */
+/**
+ * How much slower a split is on a busy host, which gives it only half of its CPU time and shares its disk with other
+ * shards.
+ */
 const BUSY_FACTOR = 2.5;
 
-/** The size of a shard for the purpose of splitting. Many small items take as long to split as a larger shard would. */
+/**
+ * Returns the weight of a shard: its size in bytes for the purpose of splitting. A shard with many small items weighs
+ * more than its size, because it takes as long to split as a larger shard.
+ */
 export function weightOf(load: ShardLoad | undefined, storage: ObjectStorage): number {
   return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
 }
@@ -29,8 +35,8 @@ export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStor
 }
 
 /**
- * Describes the pause, and mentions the pause on busy hosts if that is long. Consent depends on the expected pause
- * alone.
+ * Describes the expected pause, and also the pause on busy hosts if that would be long. Whether an operator must
+ * consent depends only on the expected pause.
  */
 export function pauseText(expectedMs: number): string {
   const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);

@@ -24,8 +24,8 @@ import { splitOn, whyNoCapacity } from "./capacity.js";
 import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightText } from "./pause.js";
 
 /**
- * A split is aborted after `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an abort, the next
- * attempt gets twice as long.
+ * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
+ * abort, the next attempt gets twice as much time.
  */
 const PAUSE_SLACK_MS = 10_000;
 const PAUSES_MAX = 4;
@@ -38,7 +38,7 @@ export interface SplitWish {
   readonly reason: string;
 }
 
-/** The answer to an admin request that meets an obstacle. */
+/** The error with which an admin request for a split is refused. */
 export interface SplitRefusal {
   readonly code: ErrorCode;
   readonly text: string;
@@ -54,13 +54,13 @@ export interface PlannedSplit {
 }
 
 export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
-  /** The cautions. They are part of `lines`, too. */
+  /** The texts of `PlannedSplit.cautions`. They are part of `lines`, too. */
   readonly warnings: readonly string[];
   /** Why the split needs the consent of an operator. Empty if no consent is needed. */
   readonly against: string;
 }
 
-/** Why no shard of this keyspace can be split, however long one waits. */
+/** Returns an obstacle that applies to every shard of the keyspace and does not go away by waiting, if there is one. */
 export function keyspaceObstacle(
   ctx: PlanContext,
   { name, isCopy, ranges }: KeyspaceRecord,
@@ -140,7 +140,7 @@ function codeOf(obstacle: SplitObstacle): ErrorCode {
   return isWarming ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
 }
 
-/** Undefined if the pause needs no consent. */
+/** Returns the obstacle for a pause that is so long that an operator must consent; undefined for a shorter pause. */
 export function longPause(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
   return pauseMs <= PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
 }
@@ -150,7 +150,10 @@ export function pauseObjection(shardId: ShardId, pauseMs: number): string {
   return obstacle === undefined ? "" : splitObstacleText(obstacle);
 }
 
-/** The first slot of the second child. A range that is to become three shards is cut after a third, so all are equal. */
+/**
+ * Returns the first slot of the second child. The range is usually halved. But if it is to become three shards on the
+ * way to `toward` shards, it is cut after a third, so that all three end up equal.
+ */
 function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
   const slots = lastSlot - firstSlot + 1;
   const pieces = Math.max(2, Math.round((slots * toward) / SLOTS));
@@ -164,7 +167,8 @@ function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObs
   const open = openSplits(db).find(({ keyspace }) => keyspace === name);
   if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
   if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
-  // The parent stays frozen until its messages to the other shards are delivered.
+  // Every shard of the keyspace needs a leader, because the parent stays frozen until its messages to the other shards
+  // are delivered.
   const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   return down && { kind: "noLeader", keyspace: name, firstSlot: down.firstSlot };
 }

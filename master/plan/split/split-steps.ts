@@ -1,7 +1,8 @@
 /**
- * Continues the split of a shard (docs/internals/splitting.md). Each step follows from shard 0 and from what replicas
- * report, so a new leading master continues where the old one stopped. The split is "published" when shard 0 gives the
- * slots to the children.
+ * Continues the split of a parent shard into two children (docs/internals/splitting.md). The parent is frozen while the
+ * children are created. The split is "published" when shard 0 gives the slots to the children, which then thaw while
+ * the parent retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues
+ * where its predecessor stopped.
  *
  * Invariants: a parent is told to thaw only after shard 0 has recorded the abort. Children are told to thaw, and a
  * parent to retire, only after shard 0 has recorded the publication. A frozen shard serves nothing, so a split
@@ -34,7 +35,8 @@ import type { SplitPreparation, Wait } from "../waits.js";
 import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /**
- * The fractions of `pauseMaxMs` that a split waits for the parent's outgoing messages, and for late non-voting members.
+ * The fractions of `pauseMaxMs` for which a split waits until the parent has delivered its outgoing messages
+ * (`SEAL_SHARE`), and until the children's non-voting members exist (`NON_VOTING_SHARE`).
  */
 const SEAL_SHARE = 1 / 3;
 const NON_VOTING_SHARE = 1 / 10;
@@ -49,7 +51,10 @@ interface Running {
   readonly doing: string;
 }
 
-/** False if `continueSplit` has nothing to do or to say. */
+/**
+ * True if the shard is in an open split, or reports a split phase that differs from what shard 0 expects. If false,
+ * `continueSplit` has nothing to do.
+ */
 export function isInSplit({ view }: PlanContext, shardId: ShardId, leader: LeaderClaim | undefined): boolean {
   const split = view.db.splits.get(shardId);
   if (split !== undefined && isSplitOpen(split)) return true;
@@ -57,7 +62,7 @@ export function isInSplit({ view }: PlanContext, shardId: ShardId, leader: Leade
   return phase !== undefined && phase !== (split?.stage === "done" ? "retired" : "open");
 }
 
-/** Undefined if the shard has no part in a split. */
+/** Plans the next step of the shard's split. Returns undefined if the shard is not involved in a split. */
 export function continueSplit(
   ctx: PlanContext,
   shard: ShardRecord,
@@ -84,8 +89,8 @@ export function continueSplit(
   ) {
     return outcome;
   }
-  // End the operation, because it would keep the parent from being repaired. The remaining requests are repeated
-  // without it.
+  // The split is taking too long to finish. End its operation, which would keep the parent from being repaired. The
+  // remaining requests are still repeated without an operation.
   const ended = finish(
     ctx,
     operation,
@@ -98,8 +103,8 @@ export function continueSplit(
 function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
   const { ctx, shard, split, operation, doing } = running;
   const { shardId, splitId, pauseMaxMs } = split;
-  // Masters that were restored from a backup may have lost the publication, and the children may have applied commands
-  // since.
+  // If the shards report that the split was published, record that instead of aborting. Masters that were restored from
+  // a backup may have lost the publication, and the children may have applied commands since.
   const wasPublished =
     hasReported(ctx, shardId, splitId, "retired") ||
     split.children.some((child) => hasReported(ctx, child.shardId, splitId, "open"));
@@ -138,8 +143,9 @@ function freeze({ ctx, shard, split, doing }: Running): Outcome {
 }
 
 /**
- * The publication waits for every voting member. A member that is missing then would have to be replaced, and until
- * then the child could not survive a failure that its parent survives.
+ * Asks the hosts to create the children's replicas, and publishes the split when they are ready. It waits for every
+ * voting member. A member that was missing at the publication would have to be replaced, and until then the child could
+ * not survive a failure that its parent would survive.
  */
 function createChildren(running: Running): Outcome {
   const { ctx, split, operation, doing } = running;
@@ -164,7 +170,10 @@ function createChildren(running: Running): Outcome {
   return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", awaits });
 }
 
-/** A replica counts from the report that shows it, even if its host falls silent afterwards. */
+/**
+ * Returns the children's replicas that no host has reported as running yet. A replica that has been reported counts as
+ * present even if its host becomes silent afterwards.
+ */
 function missingReplicas({ view: { reports } }: PlanContext, { children }: SplitRecord) {
   return children.flatMap(({ shardId, membership, places }) => {
     const missing = places.filter(({ hostId, replicaId }) => {
@@ -176,8 +185,9 @@ function missingReplicas({ view: { reports } }: PlanContext, { children }: Split
 }
 
 /**
- * One request creates both children on a host that has the parent's data. A replica id must never start on another data
- * set than the one that it was assigned to.
+ * Builds the requests that create the children's replicas on one host. A single request creates both children from the
+ * parent's data, except on a witness. A replica id must never start on another data set than the one that it was
+ * assigned to.
  */
 function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
   const { ctx, shard, split, doing: text } = running;
@@ -199,7 +209,10 @@ function createRequests(running: Running, hostId: HostId): (PlannedAction | unde
   return [ask(first, { kind: "createChildren", replicaId: first.replicaId, ...from, settings, children })];
 }
 
-/** The parent's leader keeps one child, and the least busy of the other voters gets the second. */
+/**
+ * Chooses the hosts that first lead the two children. The parent's leader gets the first child, and the other voter
+ * that leads the fewest shards gets the second.
+ */
 function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   const voters = [...(shard.confirmed?.voters.values() ?? [])].filter(ctx.current.has);
   const own = ctx.current.leaderOf(shard.shardId)?.hostId ?? voters[0];
@@ -216,7 +229,10 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome 
   return acting(commit(shardId, command, "both new shards have their members and a leader"), doing);
 }
 
-/** Each child is thawed in its own check, by `reconcileSplit`. */
+/**
+ * Finishes a published split: retires the parent, and waits until both children have thawed. The requests to thaw are
+ * sent by `reconcileSplit`, when the planner checks each child.
+ */
 function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
     return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
@@ -229,8 +245,8 @@ function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, d
 }
 
 /**
- * The thaw is needed even if the shard was never seen frozen: it makes the shard refuse a freeze request that is still
- * in flight.
+ * Thaws the parent after an aborted split. The thaw is needed even if the shard was never seen frozen, because it makes
+ * the shard refuse a freeze request that is still in flight.
  */
 function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome {
   const { splitId } = split;
@@ -248,8 +264,9 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
 }
 
 /**
- * Handles a shard whose split phase differs from what shard 0 says. It is a child that was just published, a shard that
- * lost a split command in its own recovery, or a shard whose split the masters lost in their recovery.
+ * Handles a shard whose reported split phase differs from what shard 0 says. There are three cases: a child that was
+ * just published, a shard that lost a split command when it was recovered from a lost quorum, and a shard whose split
+ * the masters lost when they were restored from a backup.
  */
 function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
   const { db } = ctx.view;
@@ -313,7 +330,10 @@ function refusalOf({ view }: PlanContext, action: PlannedAction | undefined) {
   return action?.kind === "request" ? view.refusals.get(action.request.requestId) : undefined;
 }
 
-/** A replica reports what it has applied, so any report proves a commit, however old it is. */
+/**
+ * True if any replica of the shard has reported this phase of the split. A replica reports only what it has applied, so
+ * even an old report proves that the phase was committed.
+ */
 function hasReported({ view }: PlanContext, shardId: ShardId, splitId: number, phase: SplitPhase): boolean {
   return view.reports
     .replicasOf(shardId)

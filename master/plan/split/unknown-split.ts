@@ -15,7 +15,7 @@ import type { PlanView } from "../types.js";
 import { wasSplitText } from "../wait-text.js";
 import type { UnknownSplit } from "../waits.js";
 
-/** Records the split of a shard that reports that it is retired. */
+/** Records a split that shard 0 does not know, from the report of its retired parent, once all children are known. */
 export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): Outcome {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
@@ -32,8 +32,9 @@ export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: S
 }
 
 /**
- * True if no child can have been thawed. The children were created on the parent's hosts, so all of those must report.
- * A child with unapplied entries counts as thawed, because one of them may be the thaw.
+ * True if it is certain that no child of the split has been thawed. The children were created on the parent's hosts, so
+ * all of these hosts must be reporting. A child with unapplied entries counts as thawed, because one of those entries
+ * may be the thaw.
  */
 export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
   const { reports } = ctx.view;
@@ -49,7 +50,10 @@ export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId
   );
 }
 
-/** The parent of one of these shards, if only that parent knows the slots of its children. */
+/**
+ * Finds a shard that reports one of `shardIds` as its child, although shard 0 has not recorded that split. Only that
+ * parent knows the slots of its children then.
+ */
 export function unknownParentOf({ db, reports }: PlanView, shardIds: readonly ShardId[]) {
   for (const { shardId, tombstone } of db.shards.values()) {
     if (tombstone || retirementOf(db, shardId) !== undefined) continue;
