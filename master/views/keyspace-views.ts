@@ -21,13 +21,15 @@ import type { KeyspaceRecord } from "../db/index.js";
 import { CurrentReports, STEP_WAIT_MS } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
-/** Shorter waits are usual while a shard elects a leader. */
+/**
+ * `status` mentions tasks that have been waiting for at least this long. Shorter waits are normal during an election.
+ */
 const NOTABLE_WAIT_MS = 30_000;
 const NOTABLE_PERCENT = 80;
 const NAMES_MAX = 3;
 const FAILED = RUN_OUTCOMES.indexOf("failed");
 
-/** The runs of one method on all hosts, during about the last minute. */
+/** The executions of one object method on all hosts, during about the last minute. */
 export interface MethodFigures extends MethodName, RunCounts {
   perSecond: number;
 }
@@ -35,15 +37,18 @@ export interface MethodFigures extends MethodName, RunCounts {
 export interface KeyspaceFigures extends KeyspaceSummary {
   /** The last reports of the hosts that are up. */
   readonly reports: readonly KeyspaceReport[];
-  /** Sorted by their counts, the highest first. */
+  /** The methods that have failing tasks, sorted by their counts, the highest first. */
   readonly failingMethods: readonly (MethodName & FailingCounts)[];
   readonly methods: readonly MethodFigures[];
-  /** The reports with the longest wait, and with the fullest budget. */
+  /**
+   * `slowest` is the report with the longest-waiting task, and `fullest` the report of the shard that is closest to one
+   * of its capacity limits.
+   */
   readonly slowest: KeyspaceReport | undefined;
   readonly fullest: KeyspaceReport | undefined;
 }
 
-/** All keyspaces, sorted by name. */
+/** Computes the figures of all keyspaces, sorted by name. */
 export function* keyspaceFigures(view: PlanView): Sliced<KeyspaceFigures[]> {
   if (view.db.keyspaces.size === 0) return [];
   const reports = new Map<string, KeyspaceReport[]>([...view.db.keyspaces.values()].map(({ name }) => [name, []]));
@@ -61,7 +66,7 @@ export function summaryOf({ name, shards, shardsReported, objects, failing, prob
   return { name, shards, shardsReported, objects, failing, problems: [...problems] };
 }
 
-/** Runs per second of a count in this report. */
+/** Converts a count of method executions from this report into a rate per second. */
 export function rateOf(runs: number, { windowMs }: KeyspaceReport): number {
   return (1_000 * runs) / Math.max(windowMs, 1_000);
 }
@@ -70,7 +75,7 @@ export function sumOf<T>(items: readonly T[], read: (item: T) => number): number
   return items.reduce((sum, item) => sum + read(item), 0);
 }
 
-/** What the fullest budget of a report holds. */
+/** Describes the capacity limit (budget) that is closest to being exhausted in this report. */
 export function budgetText({ budget }: KeyspaceReport): string {
   return Object.entries(SHARD_BUDGETS).find(([name]) => name === budget)?.[1] ?? budget;
 }
@@ -155,8 +160,8 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: nu
 }
 
 /**
- * `clockStepMs` is a forward step of the clocks that the masters have not followed yet. When they do, the shard is that
- * much less ahead.
+ * Describes a shard whose time is `ms` ahead of the hosts' clocks, and what to do about it. `clockStepMs` is a forward
+ * jump of the clocks that the masters have not followed yet. Once they follow it, the shard is that much less ahead.
  */
 export function aheadText(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },
@@ -170,7 +175,7 @@ export function aheadText(
   return `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
 }
 
-/** The sums of all hosts, the highest first. */
+/** Adds up the effects that were given up on all hosts, by method, the highest count first. */
 function givenUpOf(reports: readonly KeyspaceReport[]): (MethodName & { readonly count: number })[] {
   const sums = new Map<string, MethodName & { readonly count: number }>();
   for (const { type, method, count } of reports.flatMap(({ givenUp = [] }) => givenUp)) {
@@ -179,7 +184,7 @@ function givenUpOf(reports: readonly KeyspaceReport[]): (MethodName & { readonly
   return [...sums.values()].sort((a, b) => b.count - a.count);
 }
 
-/** For example "order.pay (2), order.alarm (1)". */
+/** Lists the first few methods with their counts, for example "order.pay (2), order.alarm (1)". */
 function namesOf(rows: readonly (MethodName & { readonly count: number })[]): string {
   const named = rows
     .slice(0, NAMES_MAX)

@@ -1,4 +1,4 @@
-/** Data from which a leading master computes its answers. */
+/** The planner's latest input and result, from which the leading master answers admin requests. */
 import type { Plan, PlanView } from "../plan/index.js";
 
 export interface LeaderState {

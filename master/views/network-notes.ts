@@ -1,14 +1,21 @@
 /**
- * Notes for `status` about the network: hosts that are too far apart for the length of a tick, which determines the
- * election timeout, and hosts that report although the messages of their shards do not arrive.
+ * Produces the notes in `status` about the network. They name hosts whose round-trip time is too long for the Raft tick
+ * (`rttMs`), which determines the election timeout. They also name hosts that report to the masters although the Raft
+ * messages of their shards do not arrive.
  */
 import type { HostView } from "../detect/index.js";
 
-/** A round trip of two ticks is safe. The margin is for the processing time that the two hosts add to the network's. */
+/**
+ * The longest round trip, in Raft ticks, that causes no warning. Two ticks are safe, and the extra 0.1 allows for the
+ * processing time that the two hosts add to the network latency.
+ */
 const TICKS_MAX = 2.1;
 const ROUNDING_MS = 50;
 
-/** Hosts do not report their `rttMs`, so the master assumes that they use the same value as it does. */
+/**
+ * Returns a warning if the longest round trip between two hosts is too long for `rttMs`. Hosts do not report their
+ * `rttMs`, so the master assumes that they use the same value as it does.
+ */
 export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" | "roundTrips">>, rttMs = 50): string[] {
   let longest = { ms: 0, from: "", to: "" };
   for (const { hostId: from, fresh, roundTrips = [] } of hosts) {

@@ -6,7 +6,9 @@ import type { PlanView } from "../plan/index.js";
 
 const NAMED_MAX = 5;
 
-/** One line per host, the one with most rejections first. The last report of a silent host is ignored. */
+/**
+ * Returns one line per overloaded host, starting with the host that rejects the most calls. Silent hosts are ignored.
+ */
 export function overloadNotes(view: PlanView): string[] {
   const current = new CurrentReports(view);
   const lines = [...view.reports.all()]

@@ -1,4 +1,4 @@
-/** GetPlan: the planned actions, and those that are not planned, with their reasons. */
+/** Builds the reply to the GetPlan request: the planned actions, and the reasons why other actions are not planned. */
 import { type PlannedAction, type PlanView, plan, waitsText } from "../plan/index.js";
 import type { LeaderState } from "./leader-state.js";
 

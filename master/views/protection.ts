@@ -1,6 +1,7 @@
 /**
- * Backups and certificates, which protect the data and become outdated with time (proto/protection.proto). `status`,
- * `cluster status` and the dashboard show the same texts, which use the clock of the master.
+ * Reports the status of backups and certificates, both of which protect the data and become outdated over time
+ * (proto/protection.proto). `status`, `cluster status` and the dashboard show the same texts, in which times are based
+ * on the master's clock.
  */
 
 import { LIMITS } from "../../shared/limits.js";
@@ -12,13 +13,19 @@ import { findReplacementHosts, type PlanView } from "../plan/index.js";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** The alerts of deploy/monitoring/alerts.yml have the same two limits. */
+/**
+ * A backup needs attention when it is overdue by `OVERDUE_MS`, and a certificate when it expires within
+ * `EXPIRING_DAYS`. The alerts in deploy/monitoring/alerts.yml use the same two limits.
+ */
 const OVERDUE_MS = 6 * HOUR_MS;
 const EXPIRING_DAYS = 21;
 const NAMED_MAX = 3;
 const NOTES_MAX = 10;
 
-/** `view` is undefined on a master that does not lead. It knows the backups, but only its own certificate. */
+/**
+ * Returns the status of backups and certificates. `view` is undefined on a master that does not lead. Such a master
+ * knows the backups, but only its own certificate.
+ */
 export function protectionOf(master: Master, view: PlanView | undefined) {
   const { backups, certificates, options, replicaId } = master;
   const nowMs = options.env.wallClockMs();
@@ -40,7 +47,7 @@ export function protectionOf(master: Master, view: PlanView | undefined) {
   return { backup, accessNotes: accessNotes(all), ...(own && { certificates: certificateStatus(all, nowMs) }) };
 }
 
-/** One line for each warning, with the processes that give it. */
+/** Returns one line for each distinct warning, with the masters and hosts that report it. */
 function accessNotes(holders: readonly Holder[]): string[] {
   const byWarning = new Map<string, string[]>();
   for (const { holder, warnings = [] } of holders) {
@@ -98,15 +105,15 @@ function dueText(expression: string, dueAtMs: number, nowMs: number): string {
 
 interface Holder {
   readonly holder: string;
-  /** Undefined if the process has not reported it. */
+  /** When the process's certificate expires; undefined if the process has not reported that. */
   readonly expiry: CertificateExpiry | undefined;
-  /** Warnings about files that it has refused and ports that are open. */
+  /** The process's warnings about files that it has refused to use, and about open ports. */
   readonly warnings?: readonly string[] | undefined;
 }
 
 /**
- * At least one of the holders has an expiry. Each holder has its own copy of the CA, and the copy that expires first
- * counts.
+ * Summarizes when the certificates of the masters and hosts expire. At least one of `holders` must have an `expiry`.
+ * Each holder has its own copy of the CA certificate, and the copy that expires first is reported.
  */
 export function certificateStatus(holders: readonly Holder[], nowMs: number) {
   const entry = (holder: string, expiresAtMs: number) => ({

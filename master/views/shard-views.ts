@@ -1,4 +1,4 @@
-/** Converts the state of shards into the messages of the admin API: state, reason, and places of the replicas. */
+/** Converts shards into the messages of the admin API, with each shard's state, the reason for it, and its replicas. */
 
 import { OpError } from "../../shared/errors.js";
 import { NONE } from "../../shared/lazy-list.js";
@@ -46,11 +46,14 @@ interface ShardFilter {
 }
 
 const SHARDS_PER_PAGE = 500;
-/** Maximum number of ids that are checked per page. So a page can be empty without being the last one. */
+/**
+ * The maximum number of shard ids that are scanned for one page. So a page can be empty without being the last page.
+ */
 const IDS_PER_PAGE = 10_000;
 
 /**
- * One page of shards, sorted by id. `nextShardId`: value of `afterShardId` for the next page; 0 = this is the last one.
+ * Returns one page of shards, sorted by id. Pass the result's `nextShardId` as `afterShardId` to get the next page. It
+ * is 0 on the last page.
  */
 export function shardList({ view, plan }: LeaderState, filter: ShardFilter) {
   const { db } = view;
@@ -88,7 +91,7 @@ function plannedOf({ shards }: Plan, shardId: ShardId): ShardStatus | undefined 
   return found?.shardId === shardId ? found : undefined;
 }
 
-/** Includes the complete explanation of the shard's state. Throws DL_ERR_SHARD_NOT_FOUND. */
+/** Returns one shard with the complete explanation of its state. Throws DL_ERR_SHARD_NOT_FOUND. */
 export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
@@ -107,14 +110,14 @@ export function* shardCounts(view: PlanView, plan: Plan): Sliced<ShardCounts> {
     const shard = view.db.shards.get(status.shardId);
     if (shard !== undefined) counts[stateOf(view, shard, status).state] += 1;
   }
-  // Shards that were created after the plan.
+  // Add the shards whose creation began after the plan was made.
   for (const { kind, shardId } of view.db.operations.values()) {
     if (kind === "create" && plannedOf(plan, shardId) === undefined) counts.creating += 1;
   }
   return counts;
 }
 
-/** The number of shards that are not deleted. A retired shard counts only while it needs attention. */
+/** Counts the shards that are not deleted. A shard that a split has retired counts only while it is not healthy. */
 export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
   const resting = [...db.splits.values()].filter(({ shardId }) => {
     const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";
@@ -125,7 +128,7 @@ export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): numb
 
 const NAMED_MAX = 10;
 
-/** The first lines, and how many more there are. */
+/** Returns the first `NAMED_MAX` lines, followed by a line that says how many were left out. */
 function firstOf(lines: readonly string[], more: string): string[] {
   return [
     ...lines.slice(0, NAMED_MAX),
@@ -141,8 +144,8 @@ export function stallLines({ shards }: Plan): string[] {
 }
 
 /**
- * Findings that the states of shards do not show: shards that refuse writes, are not spread over zones, are large, or
- * have a snapshot transfer that does not finish.
+ * Collects the problems that the states of shards do not show: shards that refuse writes, are not spread over zones,
+ * are large, or have a new replica that does not catch up.
  */
 export function shardFindings({ view, plan: { shards } }: LeaderState) {
   const { crowded = new Map() } = view;
@@ -176,8 +179,8 @@ interface StateText {
 }
 
 /**
- * A plan contains only shards that are not healthy. A shard that was created after the latest plan is still being
- * created.
+ * Returns the shard's state and the reason for it. A plan contains only the shards that are not healthy, so a shard
+ * without a `status` is healthy. The exception is a shard that is newer than the plan, and is still being created.
  */
 export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
   const { state, reason } = stateOfMembers(shard, status);
@@ -296,7 +299,7 @@ interface Place {
   readonly role: Role;
 }
 
-/** While the membership is not confirmed, the members are the initial voters. */
+/** Lists the shard's members with their roles. Until a membership is confirmed, these are the initial voters. */
 function placesOf(shard: ShardRecord): Place[] {
   const { confirmed } = shard;
   const roleIn = (id: ReplicaId): Role => (confirmed === undefined ? undefined : roleOf(confirmed, id)) ?? "voter";

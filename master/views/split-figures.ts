@@ -2,7 +2,7 @@
 import { growthOf, type KeyspaceRecord, openSplits, retirementOf } from "../db/index.js";
 import { countOversized, largeShards, type PlanView } from "../plan/index.js";
 
-/** All are 0 without a view, as on a master that does not lead. */
+/** Returns the metrics about splits. All are 0 if `view` is undefined, as on a master that does not lead. */
 export function splitFigures(view: PlanView | undefined) {
   if (view === undefined) return { open: 0, oldestMs: 0, failures: 0, oversized: 0, large: 0, retired: 0 };
   const { db, wallClockMs } = view;
@@ -20,7 +20,10 @@ export function splitFigures(view: PlanView | undefined) {
   };
 }
 
-/** Failures no longer count once an operator has asked for the number of shards that the keyspace already has. */
+/**
+ * Returns the number of consecutive failed splits of the keyspace. It is 0 once an operator has asked for no more
+ * shards than the keyspace already has.
+ */
 function failuresOf(keyspace: KeyspaceRecord): number {
   const { wanted, failures } = growthOf(keyspace);
   return wanted === "auto" || wanted > keyspace.ranges.length ? failures : 0;

@@ -47,7 +47,7 @@ interface StatusContext {
   /** Undefined if another master leads. */
   readonly counts: ShardCounts | undefined;
   readonly capacity?: CapacityNotes | undefined;
-  /** Why the leader could not be asked. */
+  /** Why the request could not be forwarded to the leading master. */
   readonly why: string;
 }
 
@@ -96,10 +96,13 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
 }
 
 const FIRST_START = "if those have never run, start a majority of the masters with --assume-new";
-/** Masters never start at the same moment, and the flag skips a safety check, so a normal start must not suggest it. */
+/**
+ * The `--assume-new` hint is shown only after this uptime. Masters never start at exactly the same moment, and the flag
+ * skips a safety check, so a normal start must not suggest it.
+ */
 const FIRST_START_HINT_MS = 30_000;
 
-/** Why this master takes no part in shard 0 yet; empty = it does. */
+/** Returns why this master does not take part in shard 0 yet, or "" if it does. */
 function waitingText(master: Master): string {
   const { store } = master;
   const { waiting } = store.info();
@@ -148,7 +151,9 @@ export function hostList(view: PlanView) {
   return { hosts, revision: view.db.revision };
 }
 
-/** Converts hosts for a reply. Prefers their records in `view`, because the given ones may be older. */
+/**
+ * Converts host records for a reply. It uses a host's record in `view` if there is one, because `hosts` may be older.
+ */
 export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
   const successors = findReplacementHosts(view);
@@ -170,7 +175,9 @@ export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   );
 }
 
-/** Estimated from the speed so far. */
+/**
+ * Estimates the remaining time of a drain from its speed so far. `left` is the number of replicas still on the host.
+ */
 function drainRemainingMs(view: PlanView, { drainingAtMs, drainingFrom }: HostRecord, left: number): number {
   const gone = drainingFrom - left;
   if (gone <= 0 || left === 0) return 0;
@@ -180,13 +187,17 @@ function drainRemainingMs(view: PlanView, { drainingAtMs, drainingFrom }: HostRe
 const NOT_HEARD = { load: undefined, version: "", featureLevel: 0, uptimeMs: 0 };
 
 /**
- * The last report of a silent host is outdated: other hosts lead its shards now, and its replicas are being replaced.
+ * Corrects the last reported load of a silent host, which is outdated: other hosts lead its shards now, and its
+ * replicas are being replaced.
  */
 function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLoad {
   return { ...load, replicas: members, leaders: 0, writesPerSecond: 0 };
 }
 
-/** The leader of a retired shard only forwards calls. Balancing does not count it, so the list would look uneven. */
+/**
+ * Subtracts the leaders of shards that a split has retired. They only forward calls and balancing does not count them,
+ * so the host list would otherwise look uneven.
+ */
 function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
   return { ...load, leaders: Math.max(0, load.leaders - retiredLeaders) };
 }
@@ -194,11 +205,17 @@ function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
 interface HostExtras {
   readonly note: string;
   readonly retiredLeaders: number;
-  /** Wall-clock time at which the event log first called the host silent, unless it has returned since. */
+  /**
+   * The wall-clock time at which the event log first announced the host as silent; undefined if it has returned since.
+   */
   readonly announcedAtMs: number | undefined;
 }
 
-/** A master counts a silence from its own start or reconnect, so a host that died last week would look recently heard. */
+/**
+ * Returns for how long the host has been silent, using the event log if that shows a longer time. A master measures a
+ * silence only from its own start or reconnect, so a host that died last week would otherwise appear to have reported
+ * recently.
+ */
 function silentMsOf(
   { config, wallClockMs }: PlanView,
   seen: HostView | undefined,
@@ -281,7 +298,7 @@ function operationOf(view: PlanView, plan: Plan, operation: Operation) {
   return { operationId, shardId, kind, reason, state, steps, step, detail: detailOf(plan, operation), ageMs, history };
 }
 
-/** Reason why the current step waits, by the latest plan, or why the operation ended. */
+/** Returns why the operation's current step waits according to the latest plan, or why the operation ended. */
 export function detailOf(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);
@@ -291,7 +308,7 @@ export function detailOf(plan: Plan, operation: Operation): string {
 export function eventList(view: PlanView, request: { readonly after: number; readonly limit: number }) {
   const limit = request.limit === 0 ? EVENTS_MAX : Math.min(request.limit, EVENTS_MAX);
   const events = view.db.events.filter((event) => event.sequence > request.after);
-  // With `after` the events that follow it are returned, otherwise the latest ones.
+  // If `after` is set, return the first events that follow it. Otherwise return the latest events.
   const chosen = request.after === 0 ? events.slice(-limit) : events.slice(0, limit);
   return { events: chosen.map(eventOf) };
 }
