@@ -1,39 +1,55 @@
 /**
- * The slicer's budget for application code that callers wait for: commands, tasks, queries, `authorize` and watches.
- * Unlike background work, it runs immediately while the current round of the event loop has time left. The rest waits in
- * the queues of its shard (shard-queue.ts) for a later round, so that Raft and the other shards run in between.
+ * Limits the event loop time of application code that callers wait for: commands, tasks, queries, `authorize` and
+ * watches. A *round* is one iteration of the event loop, and a *slice* is a time slice in which one queue runs its
+ * jobs. Unlike background work (slicer.ts), a call runs immediately while the current round has budget left. Other
+ * calls wait in the queues of their shard (shard-queue.ts) for a later round, so that Raft and the other shards run in
+ * between.
  *
  * Invariants:
- * - A queue starts no work once it has used its budget for the round, or all queues together have used the host's.
- * - The queue that has had the least time runs first (start-time fair queuing), so a quiet shard overtakes hot ones.
+ * - A queue starts no job once it has used its budget for the round, or all queues together have used the host's
+ *   budget.
+ * - The queue that has had the least time runs first (start-time fair queuing), so a quiet shard overtakes busy shards.
  */
 
 import type { Env } from "../env/env.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 import { OverloadMeter } from "./overload-meter.js";
 
-/** The time budgets of one round. A write takes about five rounds, so its latency is about 25 ms next to one hot shard. */
+/**
+ * The base time budgets per event loop iteration, for one queue and for all queues of the host. A write takes about
+ * five iterations, so its latency is about 25 ms while one other shard uses its whole budget.
+ */
 const QUEUE_MS = 5;
 const HOST_MS = 20;
 /**
- * The host's budget is at least this many times its other work. Each round has a fixed cost for the log write and the
- * messages, so short rounds would lower the throughput of a host on which many shards are busy.
+ * The time budget for calls is at least this many times the time that the host spent on everything else in the last
+ * event loop iteration. Each iteration has a fixed cost for the log write and the messages, so short iterations would
+ * lower the throughput of a host on which many shards are busy.
  */
 const HOST_GROWTH = 8;
-/** Calls get at most this fraction of `silenceMaxMs`, the longest time that the host may go without sending heartbeats. */
+/**
+ * In one event loop iteration, calls get at most this fraction of `silenceMaxMs`, the longest time that the host may go
+ * without sending heartbeats.
+ */
 const SILENCE_SHARE = 1 / 4;
-/** Slices pause for new connections for at most this many host budgets, so calls still get a fifth of the time. */
+/**
+ * While new connections are being accepted, queued calls pause for at most this many times the host's time budget.
+ * Calls therefore still get a fifth of the time.
+ */
 const ACCEPT_BUDGETS = 4;
-/** One very slow call must not put its shard behind all others for minutes. */
+/**
+ * One call raises the `rank` of its queue by at most this much. Otherwise a very slow call would put its shard behind
+ * all other shards for minutes.
+ */
 const RANK_STEP_MAX_MS = 200;
 
-/** A queue as the scheduler sees it. Only the scheduler changes `spentMs` and `rank`. */
+/** A job queue whose time slices `CallSlices` schedules. Only `CallSlices` changes `spentMs` and `rank`. */
 export interface SlicedQueue {
   readonly shardId: ShardId;
-  /** Time used in the current round. */
+  /** Time that the queue has used in the current event loop iteration. */
   spentMs: number;
   rank: number;
-  /** Runs waiting work for one slice. */
+  /** Runs the waiting jobs for one time slice. */
   resume(): void;
 }
 
@@ -44,16 +60,22 @@ export class CallSlices {
   readonly #silenceMaxMs: () => number;
   readonly #waiting = new Set<SlicedQueue>();
   #charged: SlicedQueue[] = [];
-  /** Not reset after rounds that stay within the budgets, which saves a timer in each of them. */
+  /**
+   * Time that all queues have used since the budgets were last reset. They are reset only after a budget has run out,
+   * which saves a timer in every event loop iteration that stays within the budgets.
+   */
   #spentMs = 0;
   #hostMs = HOST_MS;
   #queueMs = QUEUE_MS;
   #rank = 0;
   #isInSlice = false;
-  /** When the next round was scheduled, moved forward by all slices since. Undefined if none is scheduled. */
+  /**
+   * The time at which `#runRound` was scheduled, plus the duration of all time slices since then. The time elapsed
+   * since this value is therefore what the host spent on anything else. Undefined if `#runRound` is not scheduled.
+   */
   #scheduledMs: TimeMs | undefined;
   #hasAccepted = false;
-  /** When the current series of skipped rounds began. */
+  /** When the current pause for accepting new connections began (see `onAccepted`). */
   #skippingSinceMs: TimeMs | undefined;
 
   constructor(env: Pick<Env, "now" | "timers">, silenceMaxMs: () => number = () => Number.POSITIVE_INFINITY) {
@@ -67,22 +89,26 @@ export class CallSlices {
     return !this.#isInSlice && queue.spentMs < this.#queueMs && this.#spentMs < this.#hostMs;
   }
 
-  /** True if work of this shard waits for a later round. */
+  /** True if jobs of this shard are waiting for a later event loop iteration. */
   hasWaiting(shardId: ShardId): boolean {
     for (const queue of this.#waiting) if (queue.shardId === shardId) return true;
     return false;
   }
 
   /**
-   * Call it when a server has accepted a connection. The event loop accepts only one connection per round, so rounds of
-   * 20 ms would admit 50 callers per second. The others would wait in the kernel, where nobody can reject them. So the
-   * slices pause until a round accepts no connection, but for no longer than `ACCEPT_BUDGETS`.
+   * Call this when a server has accepted a connection. The event loop accepts only one connection per iteration, so
+   * iterations of 20 ms would admit 50 callers per second. The other callers would wait in the kernel, where nobody can
+   * reject them. So queued calls pause until an iteration accepts no connection, but for no longer than
+   * `ACCEPT_BUDGETS` allows.
    */
   onAccepted(): void {
     this.#hasAccepted = this.#scheduledMs !== undefined;
   }
 
-  /** Begins a slice, and returns the time at which it must end. It always has the full length, so batches stay large. */
+  /**
+   * Begins a time slice, and returns the time at which it must end. A slice always has its full length, even if less
+   * budget is left, so that batches stay large.
+   */
   begin(startMs: TimeMs): TimeMs {
     this.#isInSlice = true;
     return startMs + this.#queueMs;
@@ -93,7 +119,10 @@ export class CallSlices {
     this.charge(queue, this.now() - startMs);
   }
 
-  /** Counts application code that ran outside of a slice. */
+  /**
+   * Deducts the time that application code has run from the budgets of the queue and the host. Does nothing during a
+   * time slice, because `end` charges the whole slice.
+   */
   charge(queue: SlicedQueue, tookMs: number): void {
     if (this.#isInSlice || tookMs <= 0) return;
     if (queue.spentMs === 0) this.#charged.push(queue);
@@ -106,14 +135,14 @@ export class CallSlices {
   }
 
   /**
-   * Excludes a slice from the measured duration of the round. Otherwise calls and background work would lengthen each other's
-   * slices.
+   * Excludes a time slice from the measured duration of the event loop iteration, from which the next budgets are
+   * computed. Otherwise calls and background work would lengthen each other's time slices.
    */
   exclude(sliceMs: number): void {
     if (this.#scheduledMs !== undefined) this.#scheduledMs += sliceMs;
   }
 
-  /** Resumes the queue once, in a later round. */
+  /** Schedules one call of `queue.resume()` for a later event loop iteration. */
   wait(queue: SlicedQueue): void {
     this.#waiting.add(queue);
     this.#schedule();
@@ -148,12 +177,15 @@ export class CallSlices {
     this.#hasAccepted = false;
     if (skips) return true;
     this.#skippingSinceMs = undefined;
-    // Otherwise the pause would count as one long round, and lengthen the next slices.
+    // Otherwise the pause would count as one long event loop iteration, and lengthen the next time slices.
     this.exclude(skippedMs);
     return false;
   }
 
-  /** The budgets grow with the host's other work, so that calls keep their share when rounds are long. */
+  /**
+   * Renews the time budgets for a new event loop iteration. They grow with the time that the host spends on anything
+   * other than calls, so that calls keep their share when iterations are long.
+   */
   #resetBudgets(): void {
     const nowMs = this.now();
     const otherWorkMs = nowMs - (this.#scheduledMs ?? nowMs);

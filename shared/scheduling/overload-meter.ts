@@ -1,4 +1,7 @@
-/** Records the application time and the rejected calls of a host by shard, and tells whether the host is overloaded. */
+/**
+ * Records, for each shard of a host, the time spent in application code and the number of rejected calls, and
+ * determines from them whether the host is overloaded.
+ */
 import type { HostOverload } from "../types/control.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
 
@@ -11,9 +14,12 @@ const OVERLOADED_SECONDS = 3;
 /** A second counts as overloaded if calls were rejected in it, or if application code ran for at least this long in it. */
 const BUSY_MS = 750;
 const HOT_SHARDS_MAX = 5;
-/** A shard is named only if its load is at least this share of the hottest shard's. */
+/** An overload report lists a shard only if its load is at least this fraction of the busiest shard's load. */
 const HOT_SHARE = 0.2;
-/** Bounds the tallies: clients report the shard ids of their rejections, and bogus ids must not exhaust the memory. */
+/**
+ * Maximum number of shards in a `Tally`. Clients report the shard ids of the calls that they rejected, and bogus ids
+ * must not exhaust the memory.
+ */
 const SHARDS_MAX = 4_096;
 
 class Tally {
@@ -52,7 +58,10 @@ export class OverloadMeter {
     this.#current().busyMs.add(shardId, tookMs);
   }
 
-  /** Time in `update` does not count towards overload, because the masters must still replace a slow replica. */
+  /**
+   * Records time that a state machine spent in `update`, applying entries. That time does not count towards overload,
+   * because the masters must still replace a slow replica.
+   */
   addApplying(tookMs: number): void {
     this.applicationMs += tookMs;
   }
@@ -62,7 +71,9 @@ export class OverloadMeter {
     this.#current().rejected.add(shardId, calls);
   }
 
-  /** Undefined unless the host is overloaded. The averages cover only the overloaded seconds. */
+  /**
+   * Describes the host's overload, or returns undefined if there is none. The averages cover only overloaded seconds.
+   */
   overload(): HostOverload | undefined {
     const current = this.#current();
     const seconds = this.#seconds.filter(
@@ -88,7 +99,10 @@ export class OverloadMeter {
   }
 }
 
-/** The load of a shard is its share of the event loop plus its share of the rejections. */
+/**
+ * Returns the busiest shards, the busiest first. The load of a shard is its share of the event loop time plus its share
+ * of the rejected calls.
+ */
 function hotShards(seconds: readonly Second[]): ShardId[] {
   const loads = new Tally();
   for (const { busyMs, rejected } of seconds) {

@@ -1,11 +1,12 @@
 /**
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
- * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So an estimate alone
- * never rejects a call: calls must actually have waited for most of its timeout, in several consecutive samples. A burst that
- * fits, one slow call or an election therefore causes no rejection. After a rejection the queue is *shedding*: it trusts its
- * estimate, rejects early, and keeps a margin. Without the margin, every accepted call would finish just around its deadline,
- * and many would be applied although their callers had given up.
+ * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So an estimate
+ * alone never rejects a call: calls must actually have waited for most of that call's timeout, in several consecutive
+ * samples. A burst that can be served in time, one slow call or an election therefore causes no rejection. After a
+ * rejection the queue is *shedding* load: it trusts its estimate, rejects early, and keeps a margin. Without the
+ * margin, every accepted call would finish just around its deadline, and many would be applied although their callers
+ * had given up.
  */
 import { OpError } from "../errors.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
@@ -15,25 +16,37 @@ const SAMPLE_MS = 100;
 const SAMPLES = 3;
 /** A shorter wait is normal batching, and never a reason to reject a call. */
 const WAIT_MIN_MS = 50;
-/** Unless the queue is shedding, a call can be rejected only when calls wait for this share of its timeout. */
+/**
+ * Unless the queue is already shedding load, it rejects a new call only if recent calls have waited for this fraction
+ * of the new call's timeout.
+ */
 const PATIENCE_SHARE = 0.8;
-/** Shedding lasts for this many timeouts after the last rejection. A mild overload needs that long to fill the queue again. */
+/**
+ * After its last rejection, the queue keeps shedding load for this multiple of the call timeout. A mild overload needs
+ * that long to fill the queue again.
+ */
 const SHEDDING_TIMEOUTS = 1.5;
 /**
- * A shedding queue uses a moving average of the throughput. Each new sample multiplies the weight of the earlier ones by this
- * factor.
+ * While it sheds load, a queue estimates waiting times from a moving average of the throughput. Each new sample
+ * multiplies the weight of the earlier ones by this factor.
  */
 const MEAN_KEPT = 0.85;
-/** While the queue is shedding, it accepts the calls that are expected to wait for at most this share of their timeout. */
+/**
+ * While the queue is shedding load, it accepts a call only if the expected wait is at most this fraction of the call's
+ * timeout.
+ */
 const SHEDDING_WAIT_SHARE = 0.4;
 /**
- * While the queue is shedding, a call runs only if its remaining time exceeds both this share of its timeout and the time
- * that it needs: `SHEDDING_FINISHES` times the usual time to finish, plus `REPLY_MS` for the answer to reach the caller.
+ * While the queue is shedding load, a call runs only if its remaining time exceeds both this fraction of its timeout
+ * and the time that it needs: `SHEDDING_FINISHES` times the usual time to finish, plus `REPLY_MS` for the answer to
+ * reach the caller.
  */
 const SHEDDING_MARGIN = 1 / 4;
 const SHEDDING_FINISHES = 2;
 const REPLY_MS = 25;
-/** Weight of the newest measurement in the time to finish. */
+/**
+ * Weight of the newest measurement in `#finishMs`, the moving average of the time from a call's start to its answer.
+ */
 const FINISH_WEIGHT = 0.25;
 
 interface Sample {
@@ -48,7 +61,7 @@ export class QueueWait {
   /** The lowest values of the last `SAMPLES` samples; undefined unless calls have waited in all of them. */
   #estimate: Sample | undefined;
   #estimatedMs: TimeMs = 0;
-  /** The sample in progress. It begins with a call that has waited. */
+  /** Start of the sample that is being measured. Sampling begins when a call has waited for `WAIT_MIN_MS`. */
   #sinceMs: TimeMs | undefined;
   #served = 0;
   #longestWaitMs = 0;
@@ -68,7 +81,7 @@ export class QueueWait {
     this.#shardId = shardId;
   }
 
-  /** False if `exceeds` is false for every call. */
+  /** True if calls have been waiting for long enough to estimate the wait. While false, `exceeds` is always false. */
   get isBacklogged(): boolean {
     return this.#estimate !== undefined;
   }
@@ -95,8 +108,9 @@ export class QueueWait {
   }
 
   /**
-   * Call it when the queue is empty: the next backlog may consist of other calls. While the queue is shedding, the estimate
-   * stays, or a whole new backlog would be accepted each time that the queue runs empty.
+   * Discards the measurements. Call this when the queue is empty, because the next backlog may consist of different
+   * calls. While the queue is shedding load the estimate is kept, or a whole new backlog would be accepted each time
+   * that the queue runs empty.
    */
   reset(nowMs: TimeMs): void {
     this.#sinceMs = undefined;
@@ -142,7 +156,10 @@ export class QueueWait {
     return this.#error;
   }
 
-  /** The comparison has a tolerance, because calls with the same timeout arrive with slightly different remaining times. */
+  /**
+   * True if the queue is shedding load for calls with this timeout. The comparison of timeouts has a tolerance, because
+   * calls with the same timeout arrive with slightly different remaining times.
+   */
   #sheds(timeoutMs: number, nowMs: TimeMs): boolean {
     return nowMs - this.#rejectedMs < SHEDDING_TIMEOUTS * timeoutMs && timeoutMs <= this.#shedTimeoutMs + WAIT_MIN_MS;
   }

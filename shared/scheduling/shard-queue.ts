@@ -1,10 +1,11 @@
 /**
- * One kind of application work of one shard, such as its queries. Jobs run in order, in the slices that the host grants
- * (call-slices.ts). A job that cannot run before its deadline is rejected (queue-wait.ts).
+ * A queue for one kind of application jobs of one shard, such as its queries. Jobs run in order, in the time slices
+ * that the host grants (call-slices.ts). A job that cannot run before its deadline is rejected (queue-wait.ts).
  *
  * Invariants:
  * - Each call of a job either runs or is rejected, never both.
- * - A job runs in the asynchronous context of the code that added it, so one caller's context never reaches another.
+ * - A job runs in the asynchronous context of the code that added it, so one caller's context never reaches another
+ *   caller.
  */
 import { AsyncResource } from "node:async_hooks";
 import { OpError } from "../errors.js";
@@ -19,14 +20,14 @@ const SWEEP_MS = 50;
 export interface JobLimit {
   readonly deadlineMs: TimeMs;
   readonly signal?: AbortSignal | undefined;
-  /** The deadline only decides whether the job is accepted. After that, the job waits for as long as it takes. */
+  /** If true, the deadline only decides whether the job is accepted. An accepted job waits for as long as it takes. */
   readonly isPatient?: boolean;
 }
 
 export interface Job {
-  /** Undefined if the job is never rejected. */
+  /** The job's deadline and abort signal. Undefined if the job must never be rejected. */
   readonly limit: JobLimit | undefined;
-  /** The number of its calls that have not run. */
+  /** The number of calls in this job that have not run yet. */
   readonly left: number;
   /** Runs at least one call, and more until `endMs`. If it returns a promise, the queue pauses until that resolves. */
   run(endMs: TimeMs): Promise<unknown> | undefined;
@@ -34,14 +35,17 @@ export interface Job {
   reject(error: OpError): void;
 }
 
-/** Calls `find` when there is memory for its answer: usually before it returns, and never if it rejects the call. */
+/**
+ * Delays a query until there is memory for its answer. The gate calls `find`, which runs the query: usually before the
+ * gate returns, and never if the gate rejects the query.
+ */
 export type MemoryGate = <T>(find: () => T | Promise<T>) => Promise<T>;
 
 interface Entry {
   readonly job: Job;
   readonly sinceMs: TimeMs;
   readonly context: AsyncResource;
-  /** The job's part of `#calls`. 0 once it has ended. */
+  /** The number of this job's calls that are counted in the queue's `#calls`. 0 once the job has ended. */
   calls: number;
   next: Entry | undefined;
 }
@@ -51,7 +55,7 @@ export class ShardQueue implements SlicedQueue {
   spentMs = 0;
   rank = 0;
   readonly #slices: CallSlices;
-  /** Undefined until a job has to wait. */
+  /** Measures waiting times and decides on rejections. Created when the first job has to wait. */
   #wait: QueueWait | undefined;
   #first: Entry | undefined;
   #last: Entry | undefined;
@@ -64,7 +68,10 @@ export class ShardQueue implements SlicedQueue {
     this.shardId = shardId;
   }
 
-  /** True if a new job would run immediately. A caller may then do the work itself, and `charge` it. */
+  /**
+   * True if a new job would run immediately. The caller may then run its code directly, without a job, and report the
+   * time taken with `charge`.
+   */
   get isFree(): boolean {
     return this.#first === undefined && !this.#isPaused && this.#slices.hasTime(this);
   }
@@ -89,12 +96,15 @@ export class ShardQueue implements SlicedQueue {
     else job.reject(rejection);
   }
 
-  /** Runs work that has no deadline, or that enforces its deadline itself. */
+  /** Adds a job that the queue never rejects. Use it for code that has no deadline, or enforces its deadline itself. */
   run(work: (endMs: TimeMs) => void): void {
     this.add(new PlainJob(work));
   }
 
-  /** Runs one query in its turn. Only its synchronous part is charged, and later jobs do not wait for its asynchronous part. */
+  /**
+   * Queues the query `find`, and resolves with its result. Only the synchronous part of the query counts against the
+   * time budget, and later jobs do not wait for its asynchronous part.
+   */
   call<T>(find: () => T | Promise<T>, limit?: JobLimit, gate: MemoryGate = withoutGate): Promise<T> {
     return new Promise((resolve, reject) => {
       const run = (): Promise<unknown> | undefined => {
@@ -107,7 +117,8 @@ export class ShardQueue implements SlicedQueue {
           return find();
         }).then(resolve, reject);
         if (hasRun) return undefined;
-        // Without the pause, all queued queries would gather at the gate, and then run without a budget.
+        // The gate is waiting for memory, so pause the queue until this query has run. Otherwise all queued queries
+        // would pile up at the gate, and later run outside the time budget.
         return new Promise<void>((resume) => {
           onRun = resume;
           void answered.then(resume);

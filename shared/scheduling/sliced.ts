@@ -1,20 +1,32 @@
-/** Long work in small steps. The `Slicer` (slicer.ts) shares the event loop between such work and calls. */
+/**
+ * Helpers for long computations that run in small steps. The `Slicer` (slicer.ts) shares the event loop between these
+ * computations and the calls of clients.
+ */
 // biome-ignore-all lint/style/noRestrictedGlobals: this file only declares the types of asynchronous steps
 
-/** Yields after each step, which should take a millisecond at most. Other events may happen at any `yield`. */
+/**
+ * A long computation, written as a generator that yields after each step. A step should take a millisecond at most.
+ * Other events may happen at any `yield`.
+ */
 export type Sliced<T> = Generator<void, T, undefined>;
 
-/** For asynchronous work: resolves when its next step may run; undefined if that may run immediately. */
+/**
+ * An asynchronous computation awaits this before each step. Returns a promise that resolves when the step may run, or
+ * undefined if the step may run immediately.
+ */
 export type NextStep = () => Promise<void> | undefined;
 
-/** A method that Drumline's own state machines offer instead of a `getHash` that reads the whole state in one step. */
+/**
+ * The key of a method that hashes the state in small steps. Drumline's built-in state machines offer it instead of
+ * `getHash`, which reads the whole state in one step.
+ */
 export const HASH_IN_STEPS = Symbol.for("drumline.hashInSteps");
 
 export interface HashedInSteps {
   [HASH_IN_STEPS](nextStep: NextStep): Promise<string>;
 }
 
-/** Runs all steps without a break. */
+/** Runs all steps of a computation synchronously, and returns its result. */
 export function atOnce<T>(work: Sliced<T>): T {
   for (;;) {
     const step = work.next();
@@ -22,10 +34,10 @@ export function atOnce<T>(work: Sliced<T>): T {
   }
 }
 
-/** A step costs as much as several map lookups, so each step runs this many cheap tests. */
+/** `filterSliced` tests this many items between two yields, because a yield costs as much as several map lookups. */
 const TESTS_PER_STEP = 64;
 
-/** The items that pass a cheap test. */
+/** Like `Array.filter`, but yields to the event loop between batches of items. `test` must be cheap. */
 export function* filterSliced<T>(items: Iterable<T>, test: (item: T) => boolean): Sliced<T[]> {
   const passed: T[] = [];
   let count = 0;

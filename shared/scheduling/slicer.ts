@@ -1,18 +1,20 @@
 /**
- * Shares the event loop of a host or master between calls and long work, such as snapshots, hashes and plans. That work
- * is done in small steps, and all of it together runs in slices:
+ * Shares the event loop of a host or master between calls and long computations, such as snapshots, hashes and plans.
+ * These computations run in small steps, and together they get one time slice per *round*, which is one iteration of
+ * the event loop:
  *
- *   slice, round of the event loop, slice, round, …
+ * slice, round, slice, round, …
  *
  * A round runs the timers and handles the input that has arrived, so its length tells how busy the process is. Slices
- * grow with the rounds, and an idle process gives them nearly all its time.
+ * grow with the rounds, and an idle process gives the slices nearly all its time.
  *
- * Application code that callers wait for is part of the rounds, and has its own budget in each (`calls`).
+ * Application code that callers wait for runs as part of the rounds, and has a separate budget in each round (`calls`).
  *
  * Invariants:
- * - Waiting work gets its share of the time (`SHARES`), however long the rounds are, so that a repair finishes.
- * - Raft takes priority over the shares. No heartbeat is sent or answered during a slice, so a slice and a round together
- *   stay within `silenceMaxMs`, which follows from the shortest election timeout.
+ * - Waiting computations get their share of the time (`SHARES`), however long the rounds are, so that a repair
+ *   finishes.
+ * - Raft takes priority over the shares. No heartbeat is sent or answered during a slice, so a slice and a round
+ *   together stay within `silenceMaxMs`, which follows from the shortest election timeout.
  */
 
 import { defined } from "../assert.js";
@@ -20,27 +22,36 @@ import type { Counter, Env, TimerHandle } from "../env/env.js";
 import { CallSlices } from "./call-slices.js";
 import type { Sliced } from "./sliced.js";
 
-/** `urgent`: callers wait for the work, or a shard lacks a replica until it ends. */
+/**
+ * The priority of a long computation. It is `urgent` if callers wait for it, or a shard lacks a replica until it ends.
+ */
 export type Priority = "urgent" | "background";
 
 const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.2 };
-/** The shortest slice, and the shortest time that timers can wait. */
+/** The shortest time slice, which is also the shortest delay of a timer. */
 const SLICE_MIN_MS = 1;
 /**
- * The fraction of `silenceMaxMs` that a slice may take even if the rounds leave no time, so that the work makes
- * progress.
+ * A time slice may always take this fraction of `silenceMaxMs`, even if the rest of the event loop iteration already
+ * uses up that limit. Long computations therefore always make progress.
  */
 const GUARANTEED_SHARE = 1 / 32;
-/** `weight` is the weight of a new round in the mean. `kept` is the factor by which the longest round decays after each slice. */
+/**
+ * How the durations of event loop iterations are smoothed. `weight` is the weight of the newest iteration in the moving
+ * average. The longest duration seen is multiplied by `kept` after each time slice, so that it decays.
+ */
 const ROUNDS = { weight: 0.25, kept: 0.95 };
-/** Older rounds say nothing about the current load. */
+/** After this idle time, the measured event loop durations are discarded: they say nothing about the current load. */
 const FORGET_MS = 1_000;
-/** A pause lasts at most this many rounds, so a nearly idle process pauses only briefly. */
+/**
+ * A pause between background time slices lasts at most this many times the last event loop iteration, so a nearly idle
+ * process pauses only briefly.
+ */
 const PAUSE_ROUNDS = 8;
-/** The number of waiting jobs that one slice can resume, if they end quickly. */
+/** The maximum number of waiting jobs that one time slice resumes, provided that they end quickly. */
 const JOBS_MAX = 32;
 /**
- * Simulated time does not advance during a slice. It then ends after this many steps, so that other events interleave.
+ * In a simulation the clock does not advance during a time slice. The slice then ends after this many steps, so that
+ * other events interleave.
  */
 const SIMULATED_STEPS = 6;
 
@@ -53,12 +64,12 @@ export class Slicer {
   #state: "idle" | "active" | "stopped" = "idle";
   #pause: TimerHandle | undefined;
   #slice: { readonly priority: Priority; readonly beganMs: number; readonly endMs: number; steps: number } | undefined;
-  /** The duration of the last slice, kept until the round after it is measured. */
+  /** The duration of the last time slice, kept until the event loop iteration after it has been measured. */
   #lastMs: number | undefined;
   #endedMs = 0;
   #meanRoundMs = 0;
   #longestRoundMs = 0;
-  /** While work of both priorities waits: how far urgent work is ahead of its share. */
+  /** While jobs of both priorities are waiting: how far the urgent jobs are ahead of their share of the time. */
   #urgentLeadMs = 0;
 
   constructor(env: Pick<Env, "now" | "timers" | "metrics">, silenceMaxMs: number) {
@@ -71,12 +82,18 @@ export class Slicer {
     );
   }
 
-  /** Lowers the limit, for a replica with a shorter election timeout. */
+  /**
+   * Lowers `silenceMaxMs`, the longest time that the process may go without sending heartbeats. Called for a replica
+   * with a shorter election timeout.
+   */
   fitInto(silenceMaxMs: number): void {
     this.#silenceMaxMs = Math.min(this.#silenceMaxMs, silenceMaxMs);
   }
 
-  /** Await it before each step. Undefined if the current slice has time left. */
+  /**
+   * Await this before each step of a long computation. Returns undefined if the current time slice has time left, and
+   * otherwise a promise that resolves in a later slice.
+   */
   nextStep(priority: Priority): Promise<void> | undefined {
     if (this.#state === "stopped" || this.#hasTime()) return undefined;
     if (this.#state === "idle" && this.#env.now() - this.#endedMs > FORGET_MS) {
@@ -99,7 +116,7 @@ export class Slicer {
     }
   }
 
-  /** Yields the same bytes, one piece per step. */
+  /** Splits `chunks` into pieces of at most `pieceBytes`, and awaits `nextStep` before it yields each piece. */
   async *inPieces(
     chunks: AsyncIterable<Uint8Array>,
     pieceBytes: number,
@@ -114,8 +131,8 @@ export class Slicer {
   }
 
   /**
-   * Lets all work run without pauses. A closing host waits for that work, and the timer of a pause would not keep the
-   * process alive.
+   * Stops time slicing: from now on, all computations run without pauses. A closing host waits for them, and the timer
+   * of a pause would not keep the process alive.
    */
   stop(): void {
     this.#state = "stopped";
@@ -130,7 +147,10 @@ export class Slicer {
     return nowMs > slice.beganMs ? nowMs < slice.endMs : ++slice.steps < SIMULATED_STEPS;
   }
 
-  /** A job runs in the microtasks after its `soon` callback, so it has yielded before the next `soon` callback runs. */
+  /**
+   * Schedules the next time slice as a series of `soon` callbacks, which begin the slice, resume the waiting jobs and
+   * end the slice. A job runs in the microtasks after its callback, so it has yielded before the next callback runs.
+   */
   #schedule(): void {
     if (this.#state === "stopped") return;
     const { timers } = this.#env;
@@ -149,7 +169,7 @@ export class Slicer {
     if (this.#slice !== undefined) this.#waiting[this.#slice.priority].shift()?.();
   }
 
-  /** Returns false if no slice is due. */
+  /** Begins a time slice. Returns false if none is due, because no job is waiting or background jobs must pause. */
   #begin(): boolean {
     if (this.#state === "stopped") return false;
     const { now, timers } = this.#env;
@@ -175,8 +195,9 @@ export class Slicer {
   }
 
   /**
-   * Short rounds, or a long step, can leave background work far above its share. That work then skips this slice, and this
-   * method returns the time to wait before the next round.
+   * Measures the event loop iteration that followed the last time slice. Short iterations, or one long step, can leave
+   * background jobs far above their share of the time. They must then skip the next slice, and this method returns how
+   * long to pause. Otherwise it returns undefined.
    */
   #measureRound(): number | undefined {
     const lastMs = this.#lastMs;
@@ -197,7 +218,7 @@ export class Slicer {
     this.#lastMs = this.#endedMs - beganMs;
     this.calls.exclude(this.#lastMs);
     this.#seconds.add(this.#lastMs / 1_000);
-    // At least `SLICE_MIN_MS`, so that the priorities also take turns in simulated time.
+    // Count at least `SLICE_MIN_MS`, so that the priorities also alternate in a simulation, where slices take no time.
     this.#urgentLeadMs += ((priority === "urgent" ? 1 : -1) * Math.max(SLICE_MIN_MS, this.#lastMs)) / SHARES[priority];
     this.#schedule();
   }

@@ -7,13 +7,13 @@ import { LineBudget } from "../env/line-budget.js";
 
 /** A call is slow if it runs this long. */
 export const SLOW_RUN_MS = 200;
-/** It is also slow if waiting, running and committing take this long together. */
+/** A call is also slow if waiting, running and committing take this long together. */
 const SLOW_TOTAL_MS = 1_000;
 const PERIOD_MS = 60_000;
 
 export interface SlowCall {
   readonly shardId: number;
-  /** Type and key of an object. Other state machines have neither. */
+  /** Type and key of the called object. Undefined if the shard runs a state machine without objects. */
   readonly type?: string;
   readonly key?: string;
   readonly method: string;
@@ -36,7 +36,8 @@ export class SlowCalls {
 
   log(call: SlowCall, nowMs: number): void {
     const hasBlocked = call.runMs >= SLOW_RUN_MS;
-    // The many calls that waited behind a slow call share one log budget, so that they never crowd out the slow call's line.
+    // Log lines are rate-limited by key. The many calls that only waited share one key, so that they never suppress the
+    // line about the slow call that delayed them.
     const leftOut = this.#budget.take(hasBlocked ? `${call.type}.${call.method}` : "waited", nowMs);
     if (leftOut === undefined) return;
     const fields = leftOut === 0 ? call : { ...call, leftOut };
