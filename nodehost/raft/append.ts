@@ -2,12 +2,12 @@
 import { type BlockBody, type EntryBlock, sealBlock } from "../../shared/raft/block.js";
 import type { RaftState } from "./state.js";
 
-/** Seals `body` as the next block of the log, without appending it. */
+/** Turns `body` into the next block of the log by giving it an index, a term and a checksum. Does not append it. */
 export function sealNext(s: RaftState, body: BlockBody): EntryBlock {
   return sealBlock(body, { shardId: s.shardId, firstIndex: s.log.last + 1, term: s.term }, s.crc32);
 }
 
-/** Appends a block made by `sealNext`. The next output sends it. */
+/** Appends a block made by `sealNext`. The next `takeOutput` sends it to the followers. */
 export function appendSealed(s: RaftState, block: EntryBlock): void {
   s.log.append(block);
   s.replicateDue = true;

@@ -9,14 +9,17 @@ import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 import type { Leaderless, RaftStatus } from "./types.js";
 
-/** Sent together with the refusal of a vote or pre-vote, because that message cannot carry the reason. */
+/**
+ * Tells a candidate that this replica's log is more up to date than the candidate's. Sent together with the refusal of
+ * a vote or pre-vote, because the refusal cannot carry a reason.
+ */
 export function sendLogAhead(s: RaftState, to: ReplicaId): void {
   const { shardId, id: from, term, lineage } = s;
   const { last: lastIndex, lastTerm } = s.log;
   send(s, { type: MessageType.LogAhead, shardId, from, to, term, lineage, lastIndex, lastTerm });
 }
 
-/** Remembers the most complete log that was reported, until a leader is known. */
+/** Remembers the most up-to-date log that another voter has reported, until a leader is known. */
 export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
   const { lastIndex, lastTerm } = m;
   if (s.leaderId !== 0 || !s.voterIds.includes(m.from)) return;
@@ -26,7 +29,10 @@ export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
   if (isFurther) s.blockedReason = { kind: "logAhead", by: m.from, lastIndex, lastTerm };
 }
 
-/** Records which members answered a campaign, granted or refused: the election is not waiting for them. */
+/**
+ * Records that a member answered a vote or pre-vote request, whether it granted or refused. A diagnosis can then tell
+ * which members the election is not waiting for.
+ */
 export function noteAnswer(s: RaftState, { type, from }: Message): void {
   if (type !== MessageType.PreVoteResp && type !== MessageType.VoteResp) return;
   if (s.voterIds.includes(from)) s.answeredMs.set(from, s.nowMs);
@@ -37,8 +43,8 @@ export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }:
 }
 
 /**
- * Records if the leader mistakes this replica for a witness, or a witness for a replica with data. Its entries or
- * snapshots are then rejected as malformed.
+ * Records it as the `blockedReason` if the leader takes this replica for a witness although it has data, or the
+ * reverse. In both cases this replica rejects the leader's entries and snapshots as malformed.
  */
 export function noteWrongKind(s: RaftState, m: Message): void {
   if (m.to !== s.id || m.shardId !== s.shardId || m.from === s.id) return;
@@ -49,7 +55,7 @@ export function noteWrongKind(s: RaftState, m: Message): void {
   if (isWrong) s.blockedReason = { kind: "wrongKind", by: m.from };
 }
 
-/** One sentence; empty if no reason is known. */
+/** Explains in one sentence why this replica cannot lead or follow. Returns an empty string if no reason is known. */
 export function blockedReasonText(status: Pick<RaftStatus, "blockedReason" | "last" | "lastTerm">): string {
   const { blockedReason, last, lastTerm } = status;
   if (blockedReason === undefined) return "";

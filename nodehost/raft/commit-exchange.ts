@@ -11,8 +11,8 @@ import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 
 /**
- * Before a campaign: sends the commit index to all members, and those with a higher one answer. Does nothing unless the
- * log contains a membership change that is not known to be committed.
+ * Sends this replica's commit index to all members before a campaign. Members with a higher commit index reply with
+ * theirs. Does nothing unless the log contains a membership change that is not known to be committed.
  */
 export function askForCommit(s: RaftState): void {
   const newest = s.log.pendingConfigs.at(-1);
@@ -21,8 +21,8 @@ export function askForCommit(s: RaftState): void {
 }
 
 /**
- * An index and the term of its entry are enough, and stay valid in every term, because two logs with the same entry are
- * identical up to it.
+ * Sends the commit index and the term of the entry at that index. The receiver can trust this pair in any term, because
+ * two logs that contain the same entry are identical up to that entry.
  */
 function tellCommit(s: RaftState, to: ReplicaId): void {
   const { shardId, id: from, term, lineage } = s;
@@ -38,6 +38,6 @@ export function handleCommitNews(s: RaftState, m: CommitNewsMessage): void {
   if (m.index <= log.commit || m.index > log.last || s.role === "leader") return;
   if (s.termAt(m.index) !== m.entryTerm) return;
   log.commitTo(m.index);
-  // Every leader has all committed entries, so the log matches up to there.
+  // Every leader has all committed entries, so this log matches the leader's log up to `m.index`.
   if (s.verified < m.index) s.verified = m.index;
 }

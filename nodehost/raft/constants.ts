@@ -9,21 +9,21 @@ export const COMMITTED_BYTES_MAX = 4 * 1024 * 1024;
 export const BUSY_BYTES_MAX = 2 * LIMITS.proposalQueueBytesMax;
 /** Maximum number of messages that wait until the current term is durable. */
 export const WAITING_MESSAGES_MAX = 1024;
-/** Maximum number of unconfirmed ReadIndex rounds; further requests wait for the next round. */
+/** Maximum number of unconfirmed heartbeat rounds for ReadIndex. Further reads wait until a new round can start. */
 export const READ_ROUNDS_MAX = 64;
 export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
-/** Number of replicas remembered to limit the rate of removal notices. */
+/** Maximum size of `noticesSentMs`, the map that rate-limits the notices sent to removed replicas. */
 export const NOTICES_MAX = 1024;
 /**
- * Heartbeat interval of a leader that lost its quorum, in election timeouts. Must exceed the longest random timeout of
- * a follower, which is 2.
+ * Heartbeat interval of a leader that has lost contact with its quorum but does not step down, in election timeouts. It
+ * must exceed 2, the longest randomized timeout of a follower, so that the followers can elect another leader.
  */
 export const CUT_OFF_TIMEOUTS = 3;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */
 export const SNAPSHOT_WAIT_TIMEOUTS = 600;
 
 /**
- * Extra election timeouts before a replica that avoids leadership campaigns: enough for two or three campaigns of other
- * members.
+ * A replica that avoids leadership waits this many extra election timeouts before it campaigns. That is enough for two
+ * or three campaigns of other members.
  */
 export const AVOID_LEADERSHIP_TIMEOUTS = 4;

@@ -208,7 +208,8 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   if (m.type === MessageType.PreVoteResp && m.granted) return true;
   const isLate = isCampaign(s) && (m.type === MessageType.PreVoteResp || m.type === MessageType.VoteResp);
   becomeFollower(s, m.term, 0);
-  // The refusal of a former leader can arrive before its successor's request for a vote, and a non-voter gets no other.
+  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. The refusal can arrive
+  // before the successor's vote request, and a non-voting member gets no vote request at all.
   if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
   // Retry the campaign soon. Only with pre-vote, because then the campaign itself does not raise the term.
   if (isLate && s.config.preVote) armNextCampaign(s);
@@ -227,8 +228,9 @@ function answerLowerTerm(s: RaftState, m: Message): void {
   if (m.type === MessageType.PreVote) refusePreVote(s, m.from);
   else if (m.type === MessageType.Vote) refuseVote(s, m.from);
   else if (m.type === MessageType.Propose) handleLatePropose(s, m);
-  // Valid in any later term, because a proposal is forwarded only once. This replica may already be a candidate of the
-  // next term: a leader that refuses proposals during a transfer sends TimeoutNow to the target.
+  // The refusal of a forwarded proposal stays valid in any later term, because a proposal is forwarded only once. This
+  // replica may already be a candidate in the next term: a leader that refuses proposals during a leadership transfer
+  // also sends TimeoutNow to the transfer's target.
   else if (m.type === MessageType.ProposeDropped || m.type === MessageType.ProposeRefused) handleProposeDropped(s, m);
   else if (m.type === MessageType.Replicate || m.type === MessageType.Heartbeat || m.type === MessageType.Quiesce) {
     sendHeartbeatResp(s, m.from, 0);

@@ -11,10 +11,10 @@ import type { RaftState } from "./state.js";
 import type { RaftUpdate } from "./types.js";
 
 /**
- * True if something must be written. A new commit index alone is not a reason: a restarted replica learns it from its
- * leader, and every update includes it. The commit index of an applied membership change is written immediately.
- * Otherwise replicas that restart without a leader would ask removed members for their votes, and a removed replica
- * would campaign because it does not know of its removal.
+ * True if the log store must write an update. A new commit index alone is not a reason: a restarted replica learns it
+ * from its leader, and every update includes it. The commit index of an applied membership change is written
+ * immediately. Otherwise replicas that restart without a leader would ask removed members for their votes, and a
+ * removed replica would campaign because it does not know of its removal.
  */
 export function updateDue(s: RaftState): boolean {
   if (s.term !== s.handedTerm || s.vote !== s.handedVote) return true;
@@ -55,12 +55,12 @@ export function persisted(s: RaftState, sequence: number): void {
   }
 }
 
-/** True if a pending vote or acknowledgement can be sent because it is durable. */
+/** True if a pending vote or acknowledgement can be sent, because the state that it confirms is now durable. */
 export function durableResponseDue(s: RaftState): boolean {
   return (s.owedVote !== 0 && voteIsDurable(s)) || ackIndex(s) !== undefined;
 }
 
-/** Sends the pending vote and acknowledgement if they are durable. */
+/** Sends the pending vote and acknowledgement, provided that the state that they confirm is durable. */
 export function sendDurableResponses(s: RaftState): void {
   if (s.owedVote !== 0 && voteIsDurable(s)) sendPendingVote(s);
   if (s.ackOwed) sendPendingAck(s);

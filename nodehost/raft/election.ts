@@ -31,8 +31,8 @@ import type { RaftState } from "./state.js";
 import { expectSuccessor } from "./transfer.js";
 
 /**
- * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. Waits another election timeout if a
- * lease promise forbids this replica to vote, even for itself.
+ * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. If this replica has granted the
+ * leader a read lease (lease.ts), it must not vote even for itself, and waits another election timeout instead.
  */
 export function startElection(s: RaftState): void {
   if (hasPromised(s)) {
@@ -81,7 +81,8 @@ export function decide(s: RaftState): void {
 
 /**
  * Leader stickiness: true if this replica must ignore the candidate, because it was in contact with a leader within an
- * election timeout, or because it is itself a leader that steps down without a quorum.
+ * election timeout, or because it is itself a leader with check-quorum, which would have stepped down had it lost its
+ * quorum.
  */
 export function inLease(s: RaftState, candidate: ReplicaId): boolean {
   if (s.role === "leader") return s.config.checkQuorum;
@@ -99,7 +100,10 @@ function canVoteFor(s: RaftState, candidate: ReplicaId): boolean {
   return s.vote === candidate || (s.vote === 0 && s.leaderId === 0);
 }
 
-/** Called after the term rule and the stickiness check: the message has the current term. */
+/**
+ * Grants or refuses a vote. dispatch.ts has already checked the term and leader stickiness (`inLease`), so the message
+ * has the current term.
+ */
 export function handleVote(s: RaftState, m: VoteMessage): void {
   if (m.transfer) expectSuccessor(s);
   if (canVoteFor(s, m.from) && s.log.isUpToDate(m.lastIndex, m.lastTerm)) {
@@ -110,7 +114,7 @@ export function handleVote(s: RaftState, m: VoteMessage): void {
   if (!s.log.isUpToDate(m.lastIndex, m.lastTerm)) sendLogAhead(s, m.from);
 }
 
-/** Also answers a candidate of a lower term, which learns the current term from the response. */
+/** Refuses a vote. Also used for a candidate of a lower term, which learns the current term from the response. */
 export function refuseVote(s: RaftState, to: ReplicaId): void {
   const { shardId, id: from, term, lineage } = s;
   send(s, { type: MessageType.VoteResp, shardId, from, to, term, lineage, granted: false });
@@ -131,7 +135,10 @@ export function handleVoteResp(s: RaftState, m: VoteRespMessage): void {
   countVote(s, m.from, m.granted);
 }
 
-/** Changes no state. `m.term` is not below the current term: `refusePreVote` has answered those messages. */
+/**
+ * Answers a pre-vote request without changing any state. `m.term` is at least the current term, because dispatch.ts has
+ * already refused requests of lower terms.
+ */
 export function handlePreVote(s: RaftState, m: PreVoteMessage): void {
   const isUpToDate = s.log.isUpToDate(m.lastIndex, m.lastTerm);
   const granted = (m.term > s.term || canVoteFor(s, m.from)) && isUpToDate;
@@ -155,8 +162,8 @@ export function handlePreVoteResp(s: RaftState, m: PreVoteRespMessage): void {
 }
 
 /**
- * The leader asks this replica to take over immediately: it skips the pre-vote, and voters ignore stickiness for this
- * campaign.
+ * The leader asks this replica to take over immediately: this replica skips the pre-vote, and voters may vote for it
+ * even if they have just heard from the leader.
  */
 export function handleTimeoutNow(s: RaftState, m: TimeoutNowMessage): void {
   if (m.from !== s.leaderId || s.avoidsLeadership) return;
@@ -165,8 +172,9 @@ export function handleTimeoutNow(s: RaftState, m: TimeoutNowMessage): void {
 }
 
 /**
- * Starts the campaign for an earlier TimeoutNow. A removed leader sends TimeoutNow as soon as it has applied its
- * removal. This replica may not have applied it yet, and must not campaign before.
+ * Starts the campaign that an earlier TimeoutNow asked for, if this replica may campaign now. A removed leader sends
+ * TimeoutNow as soon as it has applied its own removal, but this replica must not campaign until it has applied that
+ * removal too.
  */
 export function campaignIfAsked(s: RaftState): void {
   if (s.askedTerm !== s.term || s.role !== "follower" || !canCampaign(s)) return;

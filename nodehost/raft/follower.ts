@@ -1,7 +1,7 @@
 /**
- * Handles the leader's messages on a follower. The commit index never passes the last index verified against this
- * leader (P02, R8), an acknowledgement covers only entries that are verified and durable (P08, R9), and committed
- * entries are never removed (P28). Contradictory messages are counted and ignored.
+ * Handles the leader's messages on a follower. The commit index never passes `verified`, the last index known to match
+ * this leader's log (P02, R8), an acknowledgement covers only entries that are verified and durable (P08, R9), and
+ * committed entries are never removed (P28). Contradictory messages are counted and ignored.
  */
 import { defined } from "../../shared/assert.js";
 import {
@@ -37,8 +37,8 @@ export function handleHeartbeat(s: RaftState, m: HeartbeatMessage): void {
   s.log.commitTo(Math.min(m.commit, s.verified));
   sendHeartbeatResp(s, m.from, m.round);
   reportMemory(s);
-  // After a restart this replica has verified less than the leader's match index says. Acknowledging the lower index
-  // makes the leader send a Replicate to verify against.
+  // After a restart, this replica knows less of its log to match the leader's than the leader assumes. Acknowledging
+  // the lower index makes the leader send a Replicate, whose consistency check raises `verified` again.
   if (m.commit > s.verified) sendAck(s, Math.min(s.log.durable, s.verified));
 }
 
@@ -69,9 +69,9 @@ export function handleReplicate(s: RaftState, m: ReplicateMessage): void {
 }
 
 /**
- * True if too many entries are in memory and applying the committed ones will free some. Uncommitted entries alone are
- * no reason to refuse new ones: only further entries of a leader commit or replace them, so the follower would refuse
- * forever (R30).
+ * True if the follower must drop new entries, because too many entries are in memory and applying the committed entries
+ * will free some. Uncommitted entries alone are no reason: only further entries from a leader can commit or replace
+ * them, so the follower would drop entries forever (R30).
  */
 function isBusy({ log, busyBytesMax }: RaftState): boolean {
   return log.busyBytes > busyBytesMax && log.applied < log.commit;
@@ -129,8 +129,8 @@ function sendAck(s: RaftState, index: Index): void {
 }
 
 /**
- * All files of `m.snapshot` are durable on this host. Resets the log to the snapshot, unless the snapshot is not newer
- * than the commit index (P32) or the log already contains its last entry.
+ * Handles a snapshot from the leader, whose files are already durable on this host. Resets the log to the snapshot,
+ * unless the snapshot is not newer than the commit index (P32) or the log already contains its last entry.
  */
 export function handleInstallSnapshot(s: RaftState, m: InstallSnapshotMessage): void {
   const { snapshot: meta } = m;

@@ -33,7 +33,7 @@ export function askForLease(s: RaftState): void {
   if (!usesLease(s) || s.leaseBarred) return;
   s.leaseRound += 1;
   s.leaseAsked.set(s.leaseRound, s.nowMs);
-  // Forget old requests: a response to one would carry a promise that has already expired.
+  // Forget lease requests older than an election timeout: a lease granted in response would already have expired.
   for (const [round, askedMs] of s.leaseAsked) {
     if (s.nowMs - askedMs <= s.config.electionTimeoutMs) break;
     s.leaseAsked.delete(round);
@@ -45,8 +45,8 @@ export function askForLease(s: RaftState): void {
 }
 
 /**
- * The heartbeat that precedes this message made the sender known as the leader. A member without lease reads does not
- * answer.
+ * Grants the leader a lease: this replica promises not to vote for one election timeout. It already knows the sender as
+ * its leader from the heartbeat that precedes this message. A member with lease reads disabled does not answer.
  */
 export function handleLeaseAsk(s: RaftState, m: LeaseAskMessage): void {
   if (m.from !== s.leaderId || !usesLease(s)) return;
@@ -67,7 +67,10 @@ export function handleLeaseGrant(s: RaftState, m: LeaseGrantMessage): void {
   if (untilMs > peer.leaseUntilMs) peer.leaseUntilMs = untilMs;
 }
 
-/** Time at which the promises of a quorum end. In the past without a lease, infinite for the only voter of a shard. */
+/**
+ * Returns when the leader's lease expires, which is when less than a quorum is still bound not to vote. The time is in
+ * the past if there is no lease, and infinite for the only voter of a shard.
+ */
 export function leaseUntilMs(s: RaftState): TimeMs {
   if (s.role !== "leader" || s.leaseBarred || !usesLease(s)) return NEVER;
   const scratch: number[] = [];
@@ -82,7 +85,7 @@ export function holdsLease(s: RaftState): boolean {
   return s.nowMs < leaseUntilMs(s) && s.log.commit >= s.termStart;
 }
 
-/** True while a promise forbids this replica to vote. */
+/** True while this replica must not vote, because a read lease that it granted to a leader may still be valid. */
 export function hasPromised(s: RaftState): boolean {
   return s.nowMs < s.promisedUntilMs;
 }

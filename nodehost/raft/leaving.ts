@@ -1,7 +1,7 @@
 /**
  * A leader whose own removal is in its log accepts no proposals until the removal is applied. A voter that helped to
- * commit the removal then holds the whole log, and can take over immediately when it gets TimeoutNow. Otherwise the
- * shard would have no leader until an election timeout expires.
+ * commit the removal then has the whole log, and can take over immediately when it gets TimeoutNow. Otherwise the shard
+ * would have no leader until an election timeout expires.
  */
 import { type EntryBlock, entriesOf } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
@@ -33,7 +33,10 @@ export function ownRemovalAt(s: RaftState): Index {
   return 0;
 }
 
-/** The removal is applied: sends TimeoutNow to the voter that holds the whole log and was in contact last. */
+/**
+ * Called once the leader has applied its own removal. Among the voters that have the whole log, sends TimeoutNow to the
+ * voter that was in contact most recently.
+ */
 export function handOver(s: RaftState): void {
   if (s.role !== "leader") return;
   let successor: Progress | undefined;

@@ -1,7 +1,7 @@
 /**
- * The applied membership, and the checks of a sender that precede the term rule: removed replicas (P15, P58) and
- * outdated lineages. The two notices that answer them, RemovedNotice and Superseded, tell a replica that it is no
- * longer a member. Membership changes take effect when they are applied.
+ * Tracks the applied membership, and rejects messages from removed replicas (P15, P58) and from outdated lineages
+ * before their term is examined. Such a sender gets a RemovedNotice or a Superseded message, which tells it that it is
+ * no longer a member. Membership changes take effect when they are applied.
  */
 
 import {
@@ -100,7 +100,7 @@ export function isFromRemoved(s: RaftState, m: Message): boolean {
 
 /**
  * True if the sender's membership has a lower lineage. A replica that has not yet applied its own addition adopts the
- * sender's lineage instead, because it may be replaying a log from before a forced membership.
+ * sender's lineage instead, because it may be replaying a log from before the shard was recovered from a lost quorum.
  */
 export function isOutdatedLineage(s: RaftState, m: Message): boolean {
   if (m.lineage === s.lineage) return false;
@@ -114,7 +114,10 @@ export function isOutdatedLineage(s: RaftState, m: Message): boolean {
   return true;
 }
 
-/** Notices count only if they come from a member, whatever its term. They are never answered. */
+/**
+ * Handles a notice that this replica was removed, or that its lineage is outdated. A notice counts only if it comes
+ * from a member, whatever its term, and is never answered.
+ */
 export function handleNotice(s: RaftState, m: RemovedNoticeMessage | SupersededMessage): void {
   if (m.lineage < s.lineage || roleOf(s.membership, m.from) === undefined) return;
   if (m.lineage > s.lineage) s.removed = "superseded";
@@ -122,7 +125,7 @@ export function handleNotice(s: RaftState, m: RemovedNoticeMessage | SupersededM
   if (s.removed !== undefined && s.role !== "follower") becomeFollower(s, s.term, 0);
 }
 
-/** Allows one notice per replica and election timeout. */
+/** Rate limit for removal notices: returns true at most once per recipient and election timeout. */
 function mayNotify(s: RaftState, to: ReplicaId): boolean {
   const sentMs = s.noticesSentMs.get(to);
   if (sentMs !== undefined && s.nowMs - sentMs < s.config.electionTimeoutMs) return false;

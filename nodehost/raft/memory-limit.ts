@@ -8,7 +8,10 @@ import { type MemoryReportMessage, MessageType } from "../../shared/raft/message
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 
-/** Hysteresis: the leader accepts proposals again below this fraction of the limit. Members report above it. */
+/**
+ * Hysteresis: the leader accepts proposals again once memory use falls below this fraction of the limit. Above this
+ * fraction, members report their memory use to the leader.
+ */
 const RELEASE_RATIO = 0.7;
 
 /**
@@ -27,7 +30,10 @@ export function isMemoryLimited(s: RaftState): boolean {
   return bytes > (s.memoryLimited ? max * RELEASE_RATIO : max);
 }
 
-/** Reports this replica's memory to the leader while it is nearly full, and once more when it no longer is. */
+/**
+ * Reports the size of this replica's in-memory log to the leader while it is close to the limit, and once more after it
+ * has dropped.
+ */
 export function reportMemory(s: RaftState): void {
   const { maxInMemLogBytes: max } = s.config;
   if (max === 0) return;

@@ -1,7 +1,7 @@
 /**
- * A leader's record of one peer: how much of its log matches, which messages are unacknowledged, and how it gets
- * entries. Invariants (R14): match < next, match never decreases, and the window is exceeded by at most the one message
- * that reaches its limit.
+ * A leader's record of one peer: how much of the peer's log matches, which messages are unacknowledged, and how the
+ * peer gets entries. Invariants (R14): match < next, match never decreases, and the in-flight window is exceeded by at
+ * most one message.
  */
 import type { Index, ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { PeerStatus } from "./types.js";
@@ -55,7 +55,7 @@ class Inflight {
 
 export class Progress {
   readonly id: ReplicaId;
-  /** A witness gets metadata only. A member never changes from one kind to the other. */
+  /** True for a witness, which gets entries without their data. The value never changes for a member. */
   readonly witness: boolean;
   readonly inflight = new Inflight();
   match: Index = 0;
@@ -70,13 +70,16 @@ export class Progress {
   lastContactMs: TimeMs;
   /** Last contact with the peer's host while the shard was quiesced. */
   hostHeardMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** In state probe: waits for the response to a message, or for the next heartbeat response. */
+  /** In the probe state: no further probe is sent until the peer answers the last probe or a heartbeat. */
   paused = false;
   /** The next entries for this peer are being read from disk. */
   fetching = false;
   /** The next output must contain a Replicate for this peer, even without entries. */
   emptyDue = false;
-  /** Allows one extra Replicate against which the peer can verify its log. Renewed by each heartbeat response. */
+  /**
+   * If true, the leader may send one extra empty Replicate, so that a restarted peer can check that its log matches.
+   * Each heartbeat response sets it again.
+   */
   verifyCredit = false;
   /** Time of the last Replicate or heartbeat to this peer. */
   lastSentMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -87,16 +90,18 @@ export class Progress {
   restoring = false;
   /** Commit index in the last Replicate to this peer. */
   commitSent: Index = 0;
-  /** Highest ReadIndex round that the peer confirmed. */
+  /** Number of the newest ReadIndex heartbeat round that the peer has answered. */
   confirmedRound = 0;
   /** Size of the peer's unapplied entries in memory, as last reported. */
   memoryBytes = 0;
   memoryReportedMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Time on the leader's clock until which the peer has promised not to vote. */
+  /**
+   * Time, on the leader's clock, at which the read lease granted by this peer expires. The peer does not vote before.
+   */
   leaseUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
   snapshotIndex: Index = 0;
   snapshotSinceMs: TimeMs = 0;
-  /** After a failed snapshot stream: no new one before this time. */
+  /** After a failed snapshot transfer, no new transfer to this peer starts before this time. */
   snapshotNotBeforeMs: TimeMs = Number.NEGATIVE_INFINITY;
 
   constructor(id: ReplicaId, witness: boolean, next: Index, nowMs: TimeMs) {
@@ -141,7 +146,7 @@ export class Progress {
     this.inflight.reset();
   }
 
-  /** Returns true if `index` is higher than the match index. Outdated acknowledgements change nothing (P43). */
+  /** Raises the match index to `index`, and returns true if it rose. Outdated acknowledgements change nothing (P43). */
   acknowledge(index: Index): boolean {
     if (index <= this.match) return false;
     this.match = index;

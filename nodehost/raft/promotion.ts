@@ -18,8 +18,8 @@ import { isTransferring } from "./transfer.js";
 import type { PromotionEnd, PromotionPolicy, PromotionRefusal, PromotionStatus } from "./types.js";
 
 /**
- * Policy for members that were requested as voters but joined without a vote (reconfig.ts). It practically never
- * expires.
+ * Promotion policy for members that were requested as voters, but were added as non-voting members so that they catch
+ * up first (reconfig.ts). Its timeout practically never expires.
  */
 export const JOINING: PromotionPolicy = { maxLagEntries: 100, rounds: 3, timeoutMs: 2 ** 52 };
 
@@ -39,7 +39,10 @@ export function beginPromotion(s: RaftState, id: ReplicaId, policy: PromotionPol
   return undefined;
 }
 
-/** Call when the membership changed on a leader, and after an election. */
+/**
+ * Ends the promotions that a membership change has settled, and starts the automatic promotions that are due. Call this
+ * on a leader after an election and after each membership change.
+ */
 export function recheckPromotions(s: RaftState): void {
   const { voters, nonVotings } = s.membership;
   for (const [id, promotion] of s.promotions) {
@@ -59,9 +62,9 @@ export function recheckPromotions(s: RaftState): void {
 }
 
 /**
- * `peer` has answered. A round is the time the member needs to replicate everything that was in the leader's log when
- * the round began. It is successful if it took at most an election timeout and ended with a small lag. After enough
- * consecutive successful rounds the leader appends the promotion.
+ * Advances the promotion of `peer`, which has just answered. A catch-up round is the time the member needs to replicate
+ * everything that was in the leader's log when the round began. It is successful if it took at most an election timeout
+ * and ended with a small lag. After enough consecutive successful rounds the leader appends the promotion.
  */
 export function countRound(s: RaftState, peer: Progress): void {
   const promotion = s.promotions.get(peer.id);
@@ -81,8 +84,8 @@ export function countRound(s: RaftState, peer: Progress): void {
 }
 
 /**
- * Appends the promotion, unless another change is pending or the promotion is unsafe. The next successful round then
- * tries again.
+ * Appends the promotion, unless another change is pending or the promotion is unsafe. The next successful catch-up
+ * round then tries again.
  */
 function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void {
   if (isTransferring(s) || s.log.pendingConfigs.length > 0 || s.log.commit < s.termStart) return;
@@ -93,7 +96,7 @@ function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void 
     expectedConfigChangeIndex: s.membership.configChangeIndex,
     bootstrap: false,
   };
-  // The change could be committed and then leave the shard without a reachable quorum.
+  // Skip a promotion that could be committed and then leave the shard without a reachable quorum.
   if (wouldStrand(s, change)) return;
   const nobody = { replicaId: 0, incarnation: 0, sequence: 0 };
   appendOwn(s, singleBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));

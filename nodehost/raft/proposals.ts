@@ -39,8 +39,8 @@ export function propose(s: RaftState, body: BlockBody): void {
 
 /**
  * Appends `body`, or returns the reason for a refusal. A membership change is refused while another one is not applied,
- * and before this leader has committed an entry of its own term (P11, P12). Each change is a block of its own. A
- * lagging member is not promoted (P21).
+ * and before this leader has committed an entry of its own term (P11, P12). A membership change must be the only entry
+ * in its block. A lagging member is not promoted (P21).
  */
 function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefined {
   if (isTransferring(s)) return "transferring";
@@ -76,16 +76,17 @@ export function handlePropose(s: RaftState, m: ProposeMessage): void {
 }
 
 /**
- * A proposal for a term in which this replica was leader. If no copy of it arrived during that term, it was not
- * appended and never will be, and the client can retry at once. Otherwise its outcome is unknown.
+ * Handles a forwarded proposal that arrives after the term in which this replica was leader. If the same proposal did
+ * not arrive during that term, it was not appended and never will be, so it is refused and the client can retry
+ * immediately. Otherwise its outcome is unknown, and it is not answered.
  */
 export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
   if (s.ledBefore?.term === m.term && isNew(s, s.ledBefore.seen, m)) refuse(s, m, "leaderChanged");
 }
 
 /**
- * True if the proposal is newer than all earlier ones of that member. Remembers its sequence, so that a late duplicate
- * is not appended again.
+ * True if the forwarded proposal is newer than all earlier proposals of the sender. Remembers its sequence number, so
+ * that a late duplicate is not appended again.
  */
 function isNew(s: RaftState, allSeen: SeenSequences, m: ProposeMessage): boolean {
   const { incarnation, sequence } = m.body.firstKey;

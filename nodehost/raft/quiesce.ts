@@ -39,7 +39,7 @@ function isAtRest(s: RaftState): boolean {
 
 /**
  * Quiesces the shard if possible; returns whether it did. `hostOf` describes the host of each member. A member must
- * either be in contact, hold the whole log and run on a host that monitors this one, or be silent together with its
+ * either be in contact, have the whole log and run on a host that monitors this one, or be silent together with its
  * host. A silent member on a live host would miss the Quiesce message, and nobody would notice when it starts later.
  */
 export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHost): boolean {
@@ -72,8 +72,8 @@ function isAtEnd(s: RaftState, peer: Progress): boolean {
 }
 
 /**
- * The leader has quiesced. This replica follows if its log ends at the same index; otherwise the message only counts as
- * a heartbeat.
+ * Handles the leader's message that the shard has quiesced. This replica quiesces too if its log ends at the same
+ * index. Otherwise the message only counts as a heartbeat.
  */
 export function handleQuiesce(s: RaftState, m: QuiesceMessage): void {
   if (!follow(s, m.from)) return;
@@ -94,7 +94,7 @@ export function endsQuiescence(s: RaftState, m: Message): boolean {
 /**
  * Ends quiescence, when the engine suspects a member's host or on any input except a late response. A leader sends
  * heartbeats immediately and gives its peers time to answer; any other member starts a whole election timeout. Reads
- * need no special rule, because the leader then confirms them with a round of its term.
+ * need no special rule, because the leader then confirms them with a heartbeat round in its term.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;
@@ -103,8 +103,8 @@ export function wake(s: RaftState): void {
 }
 
 /**
- * As `wake`, but without heartbeats: the entries of a proposal, or the round of a read, wake the members. If the
- * request causes no message, the next tick does.
+ * Like `wake`, but sends no heartbeats: the entries of a proposal, or the heartbeat round of a read, wake the other
+ * members. If the request causes no message, the heartbeats of the next tick wake them.
  */
 export function wakeForRequest(s: RaftState): void {
   if (!s.quiesced) return;
@@ -115,15 +115,15 @@ export function wakeForRequest(s: RaftState): void {
   }
   s.activeMs = s.nowMs;
   s.contactSinceMs = s.nowMs;
-  // The pulses between hosts no longer stand in for this shard's heartbeats, so do not skip the next heartbeat because
-  // of earlier messages.
+  // The periodic messages between hosts (pulses) no longer replace this shard's heartbeats, so the next heartbeat must
+  // not be skipped on account of messages sent earlier.
   for (const peer of s.peers.values()) peer.lastSentMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
 }
 
 /**
- * The host of the leader has failed. The preferred candidate campaigns immediately, and the other members wait for an
- * election timeout.
+ * Wakes a quiesced replica because its leader's host has failed. The preferred candidate campaigns immediately, and the
+ * other members wait for an election timeout.
  */
 export function leaderGone(s: RaftState): void {
   if (!s.quiesced || s.role === "leader") return;
@@ -134,9 +134,9 @@ export function leaderGone(s: RaftState): void {
 }
 
 /**
- * The host of `member` was in contact at `atMs`. While the shard is quiesced, contact with a peer's host counts as
- * contact with the peer, and contact with the leader's host as contact with the leader. For the leader's host, `atMs`
- * must be a time at which that host still reported this shard as quiesced.
+ * Records that the host of `member` was in contact at `atMs`. While the shard is quiesced, contact with a peer's host
+ * counts as contact with the peer, and contact with the leader's host as contact with the leader. For the leader's
+ * host, `atMs` must be a time at which that host still reported this shard as quiesced.
  */
 export function heardAtRest(s: RaftState, member: ReplicaId, atMs: TimeMs): void {
   if (!s.quiesced) return;
@@ -146,8 +146,8 @@ export function heardAtRest(s: RaftState, member: ReplicaId, atMs: TimeMs): void
 }
 
 /**
- * All members compute the same candidate. It differs between shards, so that the shards of a failed host are spread
- * over the remaining ones.
+ * Returns the voter that campaigns first when the leader's host fails. All members compute the same voter. The choice
+ * differs between shards, so that the leaderships of a failed host are spread over the remaining hosts.
  */
 function preferredCandidate(s: RaftState): ReplicaId {
   const others = [...s.membership.voters.keys()].filter((id) => id !== s.leaderId).sort((a, b) => a - b);

@@ -1,7 +1,7 @@
 /** Quorum calculations: pure functions over one value per voter and witness. No other member counts (R13). */
 import { defined } from "../../shared/assert.js";
 
-/** Smallest size at which any two sets of members overlap. */
+/** The size of a majority of `members`: the smallest size at which any two sets of members overlap. */
 export function quorumOf(members: number): number {
   return Math.floor(members / 2) + 1;
 }

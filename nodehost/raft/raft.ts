@@ -42,7 +42,10 @@ import type {
 } from "./types.js";
 
 export class Raft implements RaftCore {
-  /** Inputs go through `#s`, which unpacks a packed state. Queries read this field, so that the state stays packed. */
+  /**
+   * The state, either complete or packed into a compact form while the shard is quiesced (row.ts). Methods that handle
+   * input use `#s`, which unpacks it. Getters read this field directly, so that the state stays packed.
+   */
   #kept: RaftState | RaftRow;
 
   constructor(deps: RaftDeps) {
@@ -243,7 +246,7 @@ export class Raft implements RaftCore {
     return takeMessages(this.#s);
   }
 
-  /** One object literal without spreads, because callers ask for the status often. */
+  /** Builds the status as one object literal without spreads. That is faster, and callers ask for the status often. */
   status(): RaftStatus {
     const s = this.#kept;
     if (s.packed) return statusOfRow(s);
@@ -277,7 +280,7 @@ export class Raft implements RaftCore {
     };
   }
 
-  /** Internal state, for the invariants of tests. The engine must not use it. */
+  /** The internal state, exposed so that tests can check invariants. The engine must not use it. */
   get inspected(): RaftState {
     return this.#kept.packed ? unpack(this.#kept) : this.#kept;
   }
@@ -288,7 +291,7 @@ export class Raft implements RaftCore {
     wake(this.#s);
   }
 
-  /** Keeps `nowMs` from going backwards. */
+  /** Advances the core's clock, which never goes backwards, and extends the timeouts if the process has stalled. */
   #advance(nowMs: TimeMs): void {
     const s = this.#s;
     if (nowMs > s.nowMs) s.nowMs = nowMs;

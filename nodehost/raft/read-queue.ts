@@ -1,6 +1,6 @@
 /**
- * Open ReadIndex requests; the rules are in readindex.ts. A leader has requests that wait for the next round, and
- * rounds that wait for confirmation. Any other member has the requests that it forwarded to the leader.
+ * Pending ReadIndex requests; the rules are in readindex.ts. A leader has requests that wait for the next heartbeat
+ * round, and rounds that wait for confirmation. Any other member has the requests that it forwarded to the leader.
  */
 import { NONE } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
@@ -13,7 +13,7 @@ export interface ReadRequest {
 }
 
 export interface ReadRound {
-  /** Unique in this process, and therefore in the term. */
+  /** Number of the heartbeat round. It is unique in this process, and therefore in the term. */
   readonly round: number;
   readonly index: Index;
   readonly requests: readonly ReadRequest[];
@@ -25,14 +25,14 @@ export class ReadQueue {
   lastRound = 0;
   /** Number of requests in `rounds`. */
   inRounds = 0;
-  /** By sequence; oldest first. */
+  /** The read requests that this replica forwarded to the leader, keyed by sequence number, oldest first. */
   readonly forwarded = new LazyMap<number, RequestKey>();
 
   get size(): number {
     return this.waiting.length + this.inRounds;
   }
 
-  /** Newest unconfirmed round, 0 if there is none. Heartbeats repeat it. */
+  /** Number of the newest unconfirmed heartbeat round, or 0 if there is none. Every heartbeat carries it. */
   get openRound(): number {
     return this.rounds.length === 0 ? 0 : this.lastRound;
   }

@@ -59,7 +59,7 @@ function addRequest(s: RaftState, request: ReadRequest): void {
   else answer(s, request, 0);
 }
 
-/** True if a new round can start. */
+/** True if reads are waiting, and the leader can start a heartbeat round to confirm them. */
 export function readRoundDue(s: RaftState): boolean {
   return (
     s.role === "leader" &&
@@ -70,7 +70,7 @@ export function readRoundDue(s: RaftState): boolean {
   );
 }
 
-/** Starts one round for all waiting requests. The only voter of a shard confirms it immediately. */
+/** Starts one heartbeat round for all waiting reads. The only voter of a shard confirms the round immediately. */
 export function startReadRound(s: RaftState): void {
   if (!readRoundDue(s)) return;
   const { reads } = s;
@@ -84,7 +84,7 @@ export function startReadRound(s: RaftState): void {
   for (const id of s.voterIds) if (id !== s.id) sendHeartbeat(s, s.peer(id));
 }
 
-/** Answers the requests of every round that a quorum of the applied membership has confirmed. */
+/** Answers the reads of every heartbeat round that a quorum of the applied membership has confirmed. */
 export function confirmRounds(s: RaftState): void {
   const { reads } = s;
   if (reads.rounds.length === 0) return;
@@ -125,8 +125,8 @@ export function abandonForwardedReads(s: RaftState): void {
 }
 
 /**
- * Sends a heartbeat with the newest unconfirmed read round. Its commit index never exceeds the peer's match index
- * (P02).
+ * Sends a heartbeat that carries the number of the newest unconfirmed ReadIndex round. The commit index in the
+ * heartbeat never exceeds the peer's match index (P02).
  */
 export function sendHeartbeat(s: RaftState, peer: Progress): void {
   const { shardId, id: from, term, lineage } = s;

@@ -15,9 +15,9 @@ import type { RaftState } from "./state.js";
 
 /**
  * Returns the change to append, or undefined if the leader must refuse it. A new voter cannot be in contact before it
- * is a member. If the quorum would depend on it, it first joins as a non-voting member, and is promoted when it has
- * caught up (`JOINING` in promotion.ts). A witness cannot join this way and is refused, with one exception: a sole
- * voter could never get a witness otherwise. In that case the proposer first probes the witness's host, and sets
+ * is a member. If the quorum would depend on the new voter, it first joins as a non-voting member, and is promoted when
+ * it has caught up (`JOINING` in promotion.ts). A witness cannot join this way and is refused, with one exception: a
+ * sole voter could never get a witness otherwise. In that case the proposer first probes the witness's host, and sets
  * `bootstrap` on the change if the host answers. That flag is cleared before the change is appended, because in the log
  * it would disable the checks when the change is applied.
  */
@@ -51,7 +51,7 @@ export function wouldStrand(s: RaftState, change: ConfigChange): boolean {
 
 /**
  * True if `change` adds a voter or witness, or promotes a non-voting member. Any other addition is refused when it is
- * applied. No other change is pending, so `change` will meet the current membership.
+ * applied. No other change is pending, so `change` will be applied to the current membership.
  */
 function isAddition(membership: Membership, change: ConfigChange): boolean {
   const { kind, replicaId, expectedConfigChangeIndex: expected } = change;

@@ -1,7 +1,7 @@
 /**
  * Replication on the leader: sends entries to peers and advances the commit index. A leader never removes or replaces
  * entries of its own log (R11). It commits an entry of its own term, with all earlier ones, once a quorum has it
- * durably; its own copy also counts only when durable (P01, P09, R5).
+ * durably; the leader's log also counts only as far as it is durable (P01, P09, R5).
  */
 
 import { defined } from "../../shared/assert.js";
@@ -24,8 +24,8 @@ import type { RaftState } from "./state.js";
 import { commitBound, lastFor } from "./witness.js";
 
 /**
- * Advances the commit index to what a quorum holds durably. Must be called when a match index, the leader's durable
- * index or the membership has changed.
+ * Advances the commit index to the highest index that is durable on a quorum. Must be called when a match index, the
+ * leader's durable index or the membership has changed.
  */
 export function maybeCommit(s: RaftState): void {
   const scratch: number[] = [];
@@ -35,10 +35,12 @@ export function maybeCommit(s: RaftState): void {
 }
 
 /**
- * Sends every peer what its window allows. Called once per output, so that all proposals of a turn travel in one
- * message. A new commit index without entries to travel with waits for the next output, because clients that were just
- * answered usually propose again. It does not wait during a membership change: a removed member would no longer be a
- * peer at the next output, and would not learn that its removal is committed.
+ * Sends every peer the entries that its in-flight window allows. Called once per `takeOutput`, so that all proposals
+ * since the last output travel in one message.
+ *
+ * If the commit index has advanced but there are no entries to send, the commit index is delayed until the next output,
+ * because clients that were just answered usually propose again. It is not delayed during a membership change: a
+ * removed member would no longer be a peer at the next output, and would not learn that its removal is committed.
  */
 export function feedPeers(s: RaftState): void {
   const commitWaited = s.commitWaited || s.log.pendingConfigs.length > 0;
@@ -101,8 +103,9 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 }
 
 /**
- * A member does not answer a message that only advances its commit index. So an empty message that is meant to trigger
- * a lost acknowledgement again must not carry a higher commit index than the heartbeat before it.
+ * Sends a Replicate with `blocks`. A member does not answer a message that only advances its commit index. So an empty
+ * message whose purpose is to make the member repeat a lost acknowledgement must not carry a higher commit index than
+ * the preceding heartbeat.
  */
 function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readonly EntryBlock[]): void {
   const { shardId, id: from, term, lineage } = s;
@@ -127,7 +130,9 @@ function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readon
   });
 }
 
-/** Blocks for one message; undefined if they must be read from disk first or are compacted. */
+/**
+ * Returns the blocks for the next message to `peer`. Undefined if they are compacted or must be read from disk first.
+ */
 function collect(s: RaftState, peer: Progress): EntryBlock[] | undefined {
   const blocks: EntryBlock[] = [];
   const { log, config } = s;
@@ -173,8 +178,9 @@ function requestSnapshot(s: RaftState, peer: Progress): void {
 }
 
 /**
- * Keeps applied entries in memory only while a peer of this leader lacks them. Blocks that stay longer reach the old
- * generation of the heap, where they are expensive to collect. A new leader reads them from its disk.
+ * Frees the applied entries in memory, except those that a peer of this leader still lacks. Blocks that stay longer
+ * reach the old generation of the heap, where they are expensive to collect. A new leader reads freed entries from its
+ * disk.
  */
 export function releaseEntries(s: RaftState): void {
   let index = s.log.applied;
@@ -194,15 +200,15 @@ export function sendDueHeartbeats(s: RaftState): void {
 
 /**
  * True if the peer needs no heartbeat now. While a peer receives entries and answers, any message serves as a
- * heartbeat, and one per third of an election timeout is enough. Heartbeats are never skipped while a read round, a
- * promotion or a memory limit needs the responses.
+ * heartbeat, and one message per third of an election timeout is enough. Heartbeats are never skipped while a ReadIndex
+ * round, a promotion or a memory limit needs the responses.
  */
 function isInTouch(s: RaftState, peer: Progress): boolean {
   if (peer.state !== "replicate" || s.reads.openRound !== 0) return false;
   if (s.config.maxInMemLogBytes !== 0 || isPromoting(s) || seemsLost(s, peer)) return false;
   const { electionTimeoutMs: timeoutMs, heartbeatIntervalMs } = s.config;
   if (peer.entriesSentMs <= s.nowMs - timeoutMs || peer.lastContactMs <= s.nowMs - timeoutMs / 2) return false;
-  // The next opportunity to send a heartbeat is the next tick.
+  // Skip the heartbeat only if the next tick, which is the next opportunity to send one, comes early enough.
   return s.nowMs + heartbeatIntervalMs - peer.lastSentMs < timeoutMs / 3;
 }
 
@@ -229,7 +235,8 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
   peer.fetching = false;
   peer.verifyCredit = true;
   if (peer.state === "snapshot" && snapshotOverdue(s, peer)) peer.becomeProbe(peer.match + 1);
-  // Only an acknowledgement tells the leader that a restore has ended. It may be lost, so keep asking for one.
+  // Only an acknowledgement tells the leader that the peer has restored its snapshot. The acknowledgement may be lost,
+  // so keep requesting it with empty Replicate messages.
   if (seemsLost(s, peer) || peer.restoring) peer.emptyDue = true;
   if (peer.emptyDue || peer.state !== "replicate") s.replicateDue = true;
   if (m.round > peer.confirmedRound && m.round <= s.reads.lastRound) {
@@ -252,9 +259,9 @@ function snapshotOverdue(s: RaftState, peer: Progress): boolean {
 }
 
 /**
- * True for an acknowledgement that neither commits an entry nor allows the leader to send more, so that it can wait for
- * the next input. With three voters the second follower's acknowledgement is usually one. It must be handled before the
- * next heartbeat is due, because it also counts as contact.
+ * True for an acknowledgement that neither commits an entry nor allows the leader to send more, so that handling it can
+ * be deferred until the next input. With three voters, this is usually true of the slower follower's acknowledgement.
+ * It must be handled before the next heartbeat is due, because it also counts as contact.
  */
 export function mayWait(s: RaftState, m: Message): boolean {
   if (m.type !== MessageType.ReplicateResp || m.rejected || m.index > s.log.commit || m.term !== s.term) return false;
@@ -275,8 +282,8 @@ export function handleReplicateResp(s: RaftState, m: ReplicateRespMessage): void
 
 function onAccepted(s: RaftState, peer: Progress, { index, hintIndex }: ReplicateRespMessage): void {
   if (index < peer.match) {
-    // Either a late response, or the peer restarted and must verify its log before it can advance its commit index. An
-    // empty Replicate allows it to do so.
+    // The acknowledged index is below the match index. Either the response is late, or the peer has restarted and must
+    // check that its log matches before it can advance its commit index. An empty Replicate lets it run that check.
     if (peer.state === "replicate" && peer.next > lastFor(s, peer) && peer.inflight.count === 0 && peer.verifyCredit) {
       peer.verifyCredit = false;
       peer.emptyDue = true;
@@ -298,7 +305,7 @@ function onAccepted(s: RaftState, peer: Progress, { index, hintIndex }: Replicat
   if (news && index > s.log.commit) maybeCommit(s);
 }
 
-/** True if the peer has the snapshot, or no longer needs it because the log still holds its next entry. */
+/** True if the peer has the snapshot, or no longer needs it because the log still contains the peer's next entry. */
 function continues(s: RaftState, peer: Progress, index: Index): boolean {
   return index >= peer.snapshotIndex || index + 1 >= s.log.first;
 }

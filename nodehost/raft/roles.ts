@@ -87,8 +87,8 @@ export function becomeCandidate(s: RaftState): void {
 }
 
 /**
- * Begins the leader's term with an empty entry. Entries of earlier terms can only be committed together with an entry
- * of the current term (P01).
+ * Makes this replica the leader, and appends an empty entry, because entries of earlier terms can only be committed
+ * together with an entry of the current term (P01).
  */
 export function becomeLeader(s: RaftState): void {
   s.role = "leader";

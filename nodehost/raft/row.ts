@@ -1,8 +1,9 @@
 /**
- * The state of a quiesced core as one flat object, in place of `RaftState` with its log and queues.
+ * Packs the Raft state of a quiesced replica into one flat object, a `RaftRow`, which needs less memory than
+ * `RaftState` with its log and queues.
  *
- * Invariant (R33): packing changes no behaviour. A field of `RaftState` is either in the row, or has its initial value
- * while `canPack` holds, or is a time that `wake` resets.
+ * Invariant (R33): packing changes no behaviour. Each field of `RaftState` is either stored in the packed state, or has
+ * its initial value whenever `canPack` is true, or is a time that `wake` resets.
  */
 import { NONE } from "../../shared/lazy-list.js";
 import type { LazyMap } from "../../shared/lazy-map.js";
@@ -16,7 +17,7 @@ import type { Progress } from "./progress.js";
 import { RaftState, type SeenSequences } from "./state.js";
 import type { RaftStatus } from "./types.js";
 
-/** The fields that `RaftState` and its row have in common. */
+/** The fields that `RaftState` and its packed form, `RaftRow`, have in common. */
 type Copied = Pick<
   RaftState,
   | "config"
@@ -160,7 +161,10 @@ export function unpack(row: RaftRow): RaftState {
   return s;
 }
 
-/** Every report to the masters asks for the status of every replica, so it must not unpack. */
+/**
+ * Returns the status of a packed replica without unpacking it, because every report to the masters asks for the status
+ * of every replica.
+ */
 export function statusOfRow(row: RaftRow): RaftStatus {
   const { last } = row;
   return {

@@ -1,6 +1,6 @@
 /**
  * Handles the snapshots that this replica created: their transfer to slow peers, and log compaction. follower.ts
- * receives snapshots of a leader, membership.ts takes over their membership after the restore.
+ * receives snapshots from a leader, and membership.ts adopts a snapshot's membership after the restore.
  */
 
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -8,8 +8,8 @@ import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import type { RaftState } from "./state.js";
 
 /**
- * A snapshot of this replica is durable: slow peers get it from now on, and the log may delete entries up to
- * `compactTo`.
+ * Records that a new snapshot of this replica is durable. Lagging peers get this snapshot from now on, and the log is
+ * compacted up to `compactTo`.
  */
 export function snapshotCreated(s: RaftState, meta: SnapshotMeta, compactTo: Index): void {
   if (s.snapshot === undefined || s.snapshot.index < meta.index) s.snapshot = meta;

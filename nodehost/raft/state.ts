@@ -31,7 +31,7 @@ import type {
   TransferResult,
 } from "./types.js";
 
-/** Parts of the next output. */
+/** Collects the messages and events that the next `takeOutput` returns. */
 export interface OutputBuffer {
   messages: readonly Message[];
   /** Messages that carry the current term and wait until it is durable (send.ts). */
@@ -47,7 +47,9 @@ export interface OutputBuffer {
 /** Highest request sequence received from each member, and the process incarnation it belongs to. */
 export type SeenSequences = LazyMap<ReplicaId, { incarnation: number; sequence: number }>;
 
-/** A leadership transfer. It survives the end of this leadership until the next leader is known. */
+/**
+ * A leadership transfer in progress. The record is kept after this replica steps down, until the next leader is known.
+ */
 export interface Transfer {
   readonly target: ReplicaId;
   readonly deadlineMs: TimeMs;
@@ -63,9 +65,9 @@ export interface Promotion {
   readonly deadlineMs: TimeMs;
   roundEnd: Index;
   roundSinceMs: TimeMs;
-  /** Consecutive successful rounds. */
+  /** The number of consecutive catch-up rounds that the member finished in time (see `countRound` in promotion.ts). */
   goodRounds: number;
-  /** Index of the membership change, 0 = not appended. */
+  /** Log index of the membership change that promotes the member; 0 until it is appended. */
   appendedAt: Index;
   /** The promotion failed. The leader does not retry it. */
   gaveUp: boolean;
@@ -84,7 +86,10 @@ export class RaftState {
   readonly reader: LogReader;
   readonly random: () => number;
   readonly lostMs: () => number;
-  /** The part of `lostMs` by which election timeouts and contact times were already extended. */
+  /**
+   * `lostMs` is the total time for which this process was stalled. This is the part of it that has already been added
+   * to the election deadline and the contact times.
+   */
   excusedMs: number;
   readonly crc32: Crc32;
   readonly log: RaftLog;
@@ -114,8 +119,8 @@ export class RaftState {
   /** Members that count towards quorums: voters and witnesses of `membership`. */
   voterIds: readonly ReplicaId[] = [];
   /**
-   * Sent with every message; never decreases. A replica that has not yet applied its own addition adopts a higher
-   * lineage from the messages it receives.
+   * The lineage that this replica sends with every message; it never decreases. A replica that has not yet applied its
+   * own addition adopts a higher lineage from the messages it receives.
    */
   lineage: number;
   /** Newest local snapshot, for peers that need compacted entries. */
@@ -154,14 +159,20 @@ export class RaftState {
   ackOwed = false;
   ackedIndex: Index = 0;
 
-  /** Leader only. */
+  /** The replication progress of every other member. Empty unless this replica is the leader. */
   peers = new LazyMap<ReplicaId, Progress>();
   /** Index of the first entry of the leader's term. */
   termStart: Index = 0;
   heartbeatDueMs: TimeMs = 0;
-  /** A leader without check-quorum has lost contact with its quorum: it sends only rare heartbeats (timers.ts). */
+  /**
+   * True on a leader without check-quorum that has lost contact with its quorum. Such a leader sends heartbeats only
+   * rarely (timers.ts).
+   */
   cutOff = false;
-  /** Last activity. The shard quiesces only after `quiesceAfterMs` without any. */
+  /**
+   * Time of the leader's last activity, such as a write or a read. The shard quiesces `quiesceAfterMs` later at the
+   * earliest.
+   */
   activeMs: TimeMs = 0;
   /**
    * Time at which the leader was elected or woke up. It counts as contact with every member, so that check-quorum gives
@@ -174,15 +185,17 @@ export class RaftState {
    * if there are no entries.
    */
   commitWaited = false;
-  /** Proposals forwarded to this leader in the current term. */
+  /** The highest sequence number that each member has forwarded to this leader in this term, to detect duplicates. */
   forwardedSeen: SeenSequences = new LazyMap();
   readonly reads = new ReadQueue();
   readonly metadataBlocks = new MetadataBlocks();
 
   transfer: Transfer | undefined;
-  /** Until this time, the lack of a leader counts as part of a transfer. Reset when a leader is known. */
+  /**
+   * Until this time, a missing leader is attributed to a leadership transfer in progress. Reset when a leader is known.
+   */
   successorDueMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Leader only. */
+  /** The promotions of non-voting members to voters. Empty unless this replica is the leader. */
   readonly promotions = new LazyMap<ReplicaId, Promotion>();
   /**
    * Members that were requested as voters but joined as non-voting members (reconfig.ts). Only additions applied since
@@ -192,12 +205,12 @@ export class RaftState {
   /** On a leader: number of the newest lease request, and the send times of the recent ones. */
   leaseRound = 0;
   leaseAsked = new LazyMap<number, TimeMs>();
-  /** On a leader: no lease in this term, because TimeoutNow was sent to a member. */
+  /** On a leader: true if it must not use a read lease for the rest of this term, because it has sent TimeoutNow. */
   leaseBarred = false;
-  /** On a voter: grants no vote before this time. */
+  /** On a voter: when the read lease that it granted to a leader expires. It grants no vote before this time. */
   promisedUntilMs: TimeMs;
 
-  /** On a leader: refuses proposals because of a memory limit. */
+  /** On a leader: true while it refuses proposals because `maxInMemLogBytes` is exceeded (memory-limit.ts). */
   memoryLimited = false;
   /** On a follower: the last report to the leader said that this replica's memory is nearly full. */
   memoryReported = false;
@@ -238,8 +251,8 @@ export class RaftState {
     this.crc32 = deps.crc32;
     this.nowMs = deps.nowMs;
     this.leaderlessSinceMs = deps.nowMs;
-    // Lease promises are not saved. After a restart this replica may still be bound by one, for an election timeout at
-    // most.
+    // Granted read leases are not stored on disk. After a restart, assume that this replica granted a lease just
+    // before, and do not vote for one election timeout.
     this.promisedUntilMs = this.nowMs + (config.leaseRead === undefined ? 0 : config.electionTimeoutMs);
     this.term = start.hardState.term;
     this.vote = start.hardState.vote;
@@ -257,7 +270,7 @@ export class RaftState {
     return this.config.busyBytesMax ?? BUSY_BYTES_MAX;
   }
 
-  /** Progress of another member. Only on a leader. */
+  /** Returns the replication progress of another member. Must be called only on a leader. */
   peer(id: ReplicaId): Progress {
     return defined(this.peers.get(id), "a leader knows the progress of every member");
   }

@@ -41,7 +41,7 @@ function leaderTick(s: RaftState): void {
     return;
   }
   // Without check-quorum the leader does not step down. It then sends heartbeats so rarely that the followers which
-  // still receive them can elect another leader between two of them (P17).
+  // still receive them can elect another leader between two heartbeats (P17).
   const intervalMs = s.cutOff ? CUT_OFF_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time: a tick is handled slightly late, and the next heartbeat
   // would then be due just after the next tick and miss it.
@@ -51,7 +51,7 @@ function leaderTick(s: RaftState): void {
   askAgain(s);
 }
 
-/** Gives up leadership, and delays the next own campaign so that another member can win. */
+/** Gives up leadership, and delays this replica's next campaign so that another member can win. */
 export function stepDown(s: RaftState): void {
   if (s.role === "follower") return;
   becomeFollower(s, s.term, 0);
@@ -61,7 +61,7 @@ export function stepDown(s: RaftState): void {
 /**
  * Keeps this replica from leading while its host is drained of leaders: it ignores TimeoutNow, and waits some extra
  * election timeouts before it campaigns. If no other member wins in that time it campaigns anyway, because a leader on
- * this host is better than none. A current leader keeps leading until somebody transfers its leadership.
+ * this host is better than no leader. A current leader keeps leading until somebody transfers its leadership.
  */
 export function avoidLeadership(s: RaftState, on: boolean): void {
   s.avoidsLeadership = on;
@@ -78,8 +78,9 @@ export function reconfigure(s: RaftState, config: TunableRaftConfig): void {
 
 /**
  * Extends election timeouts and contact times by the time during which this process could not read its messages. On a
- * starved host messages can wait longer than an election timeout. Its followers would then campaign, and its leaders
- * step down, before they have read the responses. Leases and heartbeats are not extended.
+ * host that is starved of CPU time, messages can wait longer than an election timeout. The followers on that host would
+ * then campaign, and the leaders on it step down, before they have read the responses. Leases and heartbeats are not
+ * extended.
  */
 export function excuse(s: RaftState): void {
   const lostMs = s.lostMs();

@@ -3,8 +3,8 @@
  * and then TimeoutNow, which makes the target campaign immediately.
  *
  * Invariants (R19):
- * - TimeoutNow goes only to another voter that holds the whole log durably, and never while a membership change is not
- *   applied on the leader.
+ * - TimeoutNow goes only to another voter that has the whole log on disk, and never while a membership change is still
+ *   unapplied on the leader.
  * - The leader's log does not grow during a transfer.
  * - Every transfer is reported exactly once.
  */
@@ -15,12 +15,16 @@ import { send } from "./send.js";
 import type { RaftState, Transfer } from "./state.js";
 import type { TransferRefusal, TransferResult } from "./types.js";
 
-/** Election timeouts for which a successor is expected. They allow for a second election if the target fails. */
+/**
+ * After a leadership transfer has left a replica without a leader, the replica expects a new leader for this many
+ * election timeouts. That allows for a second election if the target fails.
+ */
 const SUCCESSOR_TIMEOUTS = 3;
 
 /**
- * The transfer ends when the next leader is known, or after one election timeout; then this leader accepts proposals
- * again (P19). Reads continue in the meantime, because a heartbeat round confirms them as usual.
+ * Begins a leadership transfer, or returns the reason for refusing it. The transfer ends when the next leader is known,
+ * or after one election timeout, when this leader accepts proposals again (P19). Reads continue in the meantime,
+ * because a heartbeat round confirms them as usual.
  */
 export function beginTransfer(s: RaftState, target: ReplicaId): TransferRefusal | undefined {
   if (s.role !== "leader") return "notLeader";
@@ -73,7 +77,9 @@ export function recheckTarget(s: RaftState): void {
   if (s.transfer !== undefined && !s.membership.voters.has(s.transfer.target)) abort(s, s.transfer, "targetRemoved");
 }
 
-/** A transfer has left this replica without a leader, so it will know another one soon. */
+/**
+ * Records that this replica has no leader because of a leadership transfer, and should soon learn of the new leader.
+ */
 export function expectSuccessor(s: RaftState): void {
   if (s.leaderId === 0) s.successorDueMs = s.nowMs + SUCCESSOR_TIMEOUTS * s.config.electionTimeoutMs;
 }
@@ -92,8 +98,8 @@ function abort(s: RaftState, transfer: Transfer, reason: TransferResult["reason"
 }
 
 /**
- * Discards TimeoutNow messages that are not sent yet. The log can grow again, and the target might campaign without its
- * newest entries.
+ * Discards the unsent TimeoutNow messages of an aborted transfer. The leader's log can now grow again, so the target
+ * might campaign without the newest entries.
  */
 function withdraw(s: RaftState): void {
   const { out } = s;

@@ -13,9 +13,12 @@ export type RaftRole = "follower" | "preCandidate" | "candidate" | "leader";
 
 /** When a leader promotes a non-voting member to voter automatically. */
 export interface PromotionPolicy {
-  /** Highest lag at the end of a round, in entries, at which the member counts as caught up. */
+  /**
+   * The member counts as caught up if it lags by at most this many entries at the end of a catch-up round, in which it
+   * replicates everything that the leader's log contained when the round began.
+   */
   readonly maxLagEntries: number;
-  /** Number of consecutive successful rounds before the promotion. */
+  /** Number of consecutive catch-up rounds that the member must finish in time before it is promoted. */
   readonly rounds: number;
   /** The leader abandons the promotion after this time. */
   readonly timeoutMs: number;
@@ -30,14 +33,14 @@ export interface RaftConfig {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   /**
-   * T: a follower campaigns after a random time of T … 2T without contact with a leader. It is drawn in milliseconds,
-   * not in ticks, so that two members rarely campaign together.
+   * The election timeout T. A follower campaigns after a random time between T and 2T without contact with a leader.
+   * That time is drawn in milliseconds, not in ticks, so that two members rarely campaign together.
    */
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;
   /**
-   * True for a witness. It votes and acknowledges, but never leads, and it accepts only metadata blocks and empty
-   * snapshots; all other members refuse both. A replica never changes from one kind to the other.
+   * True for a witness. It votes and acknowledges, but never leads, and it accepts only entries and snapshots without
+   * their data, which all other members refuse. A replica never changes from one kind to the other.
    */
   readonly witness: boolean;
   readonly preVote: boolean;
@@ -105,9 +108,9 @@ export interface RaftStart {
   /** Last applied index: that of the snapshot or, without one, the index before the log. */
   readonly applied: Index;
   /**
-   * Last index that an on-disk state machine contains; 0 if there is no such machine. It is committed even if the saved
-   * commit index is lower. A leader with the lower commit index could not stream the machine's state to a follower, and
-   * might need that follower to commit anything.
+   * Last index that an on-disk state machine already contains; 0 if the state machine is not of that kind. This index
+   * is committed even if the saved commit index is lower. A leader that used the lower commit index could not stream
+   * the state machine's state to a follower, and might need that follower to commit anything.
    */
   readonly held: Index;
   /** First index in the log, and the term of the entry before it. */
@@ -145,7 +148,7 @@ export interface RaftUpdate {
   readonly snapshot?: { readonly meta: SnapshotMeta; readonly reset: boolean };
   /** Writing a block at index i removes all older entries with indexes ≥ i. */
   readonly blocks: readonly EntryBlock[];
-  /** Argument for `persisted`. Increases by one per update. */
+  /** The number to pass to `persisted` once this update is durable. Increases by one per update. */
   readonly sequence: number;
 }
 
@@ -212,7 +215,7 @@ export interface PromotionEnd {
 export interface PromotionStatus {
   readonly replicaId: ReplicaId;
   readonly state: "catchingUp" | "appended" | "gaveUp";
-  /** Consecutive successful rounds so far. */
+  /** The number of consecutive catch-up rounds that the member has finished in time so far. */
   readonly goodRounds: number;
   readonly lagEntries: number;
   readonly deadlineMs: TimeMs;
@@ -239,8 +242,8 @@ export interface Output {
   /** Results of promotions, each reported once. */
   readonly promotions: readonly PromotionEnd[];
   /**
-   * This replica was removed from the membership, or its membership is superseded by a forced one. The caller must stop
-   * it.
+   * This replica was removed from the membership, or was superseded when the shard was recovered from a lost quorum.
+   * The caller must stop the replica.
    */
   readonly removed: "removed" | "superseded" | undefined;
 }
@@ -258,7 +261,7 @@ export interface PeerStatus {
   readonly match: Index;
   readonly next: Index;
   readonly state: "probe" | "replicate" | "snapshot";
-  /** The peer answered within the last election timeout, or the shard is quiesced. */
+  /** True if the peer answered within the last election timeout, or if the shard is quiesced. */
   readonly active: boolean;
   /**
    * Time of the last contact with the peer or, while the shard is quiesced, with its host. Before the first contact:
@@ -304,7 +307,7 @@ export interface RaftStatus {
   readonly membership: Membership;
   /** Why this replica cannot lead or follow, if another member reported a reason. */
   readonly blockedReason: BlockedReason | undefined;
-  /** Only set while no leader is known. */
+  /** Since when this replica has had no leader, and which members answer it. Undefined while a leader is known. */
   readonly leaderless: Leaderless | undefined;
   /** Target of the current leadership transfer, 0 = none. A leader refuses proposals until the transfer ends. */
   readonly transferTarget: ReplicaId;
@@ -320,7 +323,7 @@ export interface RaftStatus {
   readonly promotions: readonly PromotionStatus[];
 }
 
-/** Elections, and ignored inputs by reason. For metrics, diagnosis and tests. */
+/** Counts of elections, and of ignored messages by reason. Metrics, diagnosis and tests read them. */
 export interface Counters {
   campaignsLaunched: number;
   /** An election timeout expired, but this replica must not campaign (`canCampaign`). */
@@ -364,10 +367,12 @@ export interface RaftCore {
   readonly commit: Index;
   readonly applied: Index;
   readonly last: Index;
-  /** As in RaftStatus. */
+  /** Size of the entries in memory that are not yet both applied and durable on this replica. */
   readonly memoryBytes: number;
   readonly leaseUntilMs: TimeMs;
-  /** This replica grants no vote before this time (lease.ts). */
+  /**
+   * When the read lease that this replica granted to a leader expires. It grants no vote before this time (lease.ts).
+   */
   readonly promisedUntilMs: TimeMs;
   readonly membership: Membership;
   /** Counted since this object was created. */
@@ -377,7 +382,7 @@ export interface RaftCore {
    * calls `wake` when it suspects that one has failed.
    */
   readonly quiesced: boolean;
-  /** The state is packed into a row; see `pack`. */
+  /** True while the state is packed into its compact form; see `pack`. */
   readonly packed: boolean;
   /** True if `takeOutput` has something to return. Occasionally true although the output is then empty. */
   readonly hasOutput: boolean;
@@ -397,8 +402,8 @@ export interface RaftCore {
    */
   propose(body: BlockBody, nowMs: TimeMs): void;
   /**
-   * Requests a linearizable read index. The answer comes in `readStates` or `dropped`. It can also be lost, so the
-   * caller needs a timeout.
+   * Requests a linearizable read index. The answer comes in `readStates` or `dropped`. The answer can also be lost, so
+   * the caller needs a timeout.
    */
   readIndex(key: RequestKey, nowMs: TimeMs): void;
   persisted(sequence: number): void;
@@ -425,7 +430,9 @@ export interface RaftCore {
    * ("transferring") until the transfer ends, within one election timeout, with `Output.transfer`.
    */
   transferLeadership(target: ReplicaId, nowMs: TimeMs): TransferRefusal | undefined;
-  /** Restarts the election timeout. For a process that was stalled: it could not read the leader's heartbeats. */
+  /**
+   * Restarts the election timeout. Call this after the process has stalled and could not read the leader's heartbeats.
+   */
   yieldElection(nowMs: TimeMs): void;
   /**
    * Promotes a non-voting member to voter once it has caught up. Returns the reason if it is refused. Otherwise
@@ -442,25 +449,28 @@ export interface RaftCore {
   /** The leader's host has failed: a quiesced replica starts or awaits an election. */
   leaderGone(nowMs: TimeMs): void;
   /**
-   * The host of `member` was in contact at `atMs`. For a quiesced replica this counts as contact with the member, and
-   * for the leader's host it keeps this replica from voting for others. Call it before any input that wakes the
-   * replica. Does nothing to a replica that is not quiesced.
+   * Records that the host of `member` was in contact at `atMs`. For a quiesced replica this counts as contact with the
+   * member. If the member is the leader, the contact keeps this replica from voting for other candidates. Call this
+   * before any input that wakes the replica. Does nothing to a replica that is not quiesced.
    */
   heardAtRest(member: ReplicaId, atMs: TimeMs): void;
   /**
-   * Packs the state of a quiesced replica into a row, to save memory. Returns false while it has anything left to do.
-   * The next input unpacks it, queries do not.
+   * Packs the state of a quiesced replica into one flat object, to save memory. Returns false while the replica has
+   * anything left to do. The next input unpacks the state, but getters and `status` do not.
    */
   pack(): boolean;
   /** Gives up leadership or candidacy: the replica becomes a follower without a leader. */
   stepDown(nowMs: TimeMs): void;
   /** With `on`, this replica campaigns only if no other member wins an election (`avoidLeadership` in timers.ts). */
   avoidLeadership(on: boolean, nowMs: TimeMs): void;
-  /** Changes settings at run time. Not allowed with `leaseRead`, because lease promises depend on the old values. */
+  /**
+   * Changes settings at run time. Not allowed with `leaseRead`, because the leases already granted depend on the old
+   * values.
+   */
   reconfigure(config: TunableRaftConfig, nowMs: TimeMs): void;
   takeOutput(): Output;
   /**
-   * Returns the messages that are ready, without the rest of the output. They can be sent before that is processed,
+   * Returns the messages that are ready, without the rest of the output. They can be sent before the rest is processed,
    * because no message depends on a pending write.
    */
   takeMessages(): readonly Message[];

@@ -61,7 +61,10 @@ export function isPlausible(s: RaftState, m: Message): boolean {
   }
 }
 
-/** A witness accepts only metadata blocks, any other replica only blocks with data (R20). */
+/**
+ * Checks the indexes and terms of a Replicate. Also checks that a witness gets only blocks without data, and any other
+ * replica only blocks with data (R20).
+ */
 function isPlausibleReplicate(s: RaftState, m: ReplicateMessage): boolean {
   if (m.term === 0 || !inRange(m.prevIndex) || !inRange(m.prevTerm) || !inRange(m.commit)) return false;
   let next = m.prevIndex + 1;

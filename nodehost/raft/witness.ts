@@ -9,8 +9,8 @@ import type { RaftState } from "./state.js";
 
 /**
  * Last index that the leader may send to this peer. A witness gets only entries that are durable on the leader, so it
- * never holds more than the disk of some voter. Otherwise a crash of the leader could leave the witness ahead of all
- * voters, and it would refuse its vote to each of them. Witnesses could also commit entries that no voter holds.
+ * never has an entry that is on no voter's disk. Otherwise a crash of the leader could leave the witness ahead of all
+ * voters, and it would refuse its vote to each of them. Witnesses could also commit entries that no voter has.
  */
 export function lastFor(s: RaftState, peer: Progress): Index {
   return peer.witness ? s.log.durable : s.log.last;
@@ -18,8 +18,8 @@ export function lastFor(s: RaftState, peer: Progress): Index {
 
 /**
  * Highest index that this leader may commit in a shard with witnesses. It commits its own removal only when another
- * voter holds its whole log. Otherwise entries that only the leader and a witness hold would be lost with the leader.
- * The log does not grow in the meantime.
+ * voter has its whole log. Otherwise entries that only the leader and a witness have would be lost with the leader. The
+ * log does not grow in the meantime.
  */
 export function commitBound(s: RaftState): Index {
   const removalAt = s.membership.witnesses.size === 0 ? 0 : ownRemovalAt(s);

@@ -18,7 +18,7 @@ export class BlockList {
     return this.#blocks.length - this.#head;
   }
 
-  /** First index held; undefined when empty. */
+  /** Index of the first entry in the list; undefined if the list is empty. */
   get first(): Index | undefined {
     return this.#blocks[this.#head]?.first;
   }

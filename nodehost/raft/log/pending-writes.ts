@@ -27,7 +27,7 @@ export class PendingWrites {
     this.#writes = pushed(this.#writes, write);
   }
 
-  /** The entries above `index` were removed from the log. */
+  /** Call this when the entries above `index` were removed from the log: no pending write counts for them anymore. */
   lowerTo(index: Index): void {
     for (const write of this.#writes) if (write.lastIndex > index) write.lastIndex = index;
   }

@@ -27,7 +27,10 @@ export interface RaftLogStart {
   readonly cacheBytesMax: number;
 }
 
-/** Result of `appendFrom`. "contradiction": the sender contradicts a committed or verified entry. */
+/**
+ * Result of `appendFrom`. "contradiction" means that the sender's entries conflict with a local entry that is
+ * committed, or already known to match this leader's log.
+ */
 export type AppendResult = "ok" | "contradiction";
 
 /**
@@ -49,9 +52,9 @@ export class RaftLog {
   #durable: Index;
   /** Highest index handed to the log store. */
   #handed: Index;
-  /** Highest index handed out for applying. */
+  /** Highest index that `takeCommitted` has returned for applying. */
   #delivered: Index;
-  /** Number and size of the oldest blocks in memory that are completely applied and durable. */
+  /** Number and total size of the cached blocks: the oldest blocks in memory, which are fully applied and durable. */
   #cachedBlocks = 0;
   #cachedBytes = 0;
   #memoryBytes = 0;
@@ -247,7 +250,7 @@ export class RaftLog {
     if (done > 0) this.#configs.splice(0, done);
   }
 
-  /** True if there are entries that no update has contained yet. */
+  /** True if there are entries that have not been passed to the log store yet. */
   get hasUnsaved(): boolean {
     return this.#handed < this.#last;
   }
@@ -262,7 +265,7 @@ export class RaftLog {
     return blocks;
   }
 
-  /** All updates up to `sequence` are durable. Returns the term, vote and snapshot that they made durable. */
+  /** Records that all updates up to `sequence` are durable. Returns the term, vote and snapshot that they wrote. */
   persisted(sequence: number): PendingWrite | undefined {
     const write = this.#pending.complete(sequence);
     if (write === undefined) return undefined;
