@@ -1,6 +1,7 @@
 /**
- * The feature level of a host. With masters it is the level in force, which their replies carry, and peers below it are
- * refused. Without masters each shard has the lowest level of its members' hosts, and no peer is refused.
+ * Tracks the feature level of a host. With masters, the host uses the deployment's current level (the *level in
+ * force*), which the masters' replies carry, and refuses peers that do not support that level. Without masters, each
+ * shard uses the lowest level of its members' hosts, and no peer is refused.
  *
  * Invariants: a level never falls. The level in force is durable before `of` returns it, so that neither a restart nor
  * an older version can fall below the level at which data was written.
@@ -29,7 +30,7 @@ export interface HostLevelOptions {
 }
 
 export class HostLevel {
-  /** The levels that peers have reported in their handshakes. */
+  /** The feature levels that peers have reported in their handshakes. */
   readonly peers: PeerLevels;
   readonly #options: HostLevelOptions;
   readonly #mayLog: (kind: string) => boolean;
@@ -49,7 +50,7 @@ export class HostLevel {
     this.peers = new PeerLevels({ requiredLevel, onPeer: () => {} });
   }
 
-  /** The level that all replicas of a shard are known to support. `replica` is the one on this host. */
+  /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */
   of(replica: { readonly replicaId: ReplicaId; readonly membership: Membership } | undefined): number {
     if (this.#options.hasMasters) return Math.max(this.#stored.levelInForce, Math.min(this.#told, HOSTS_LEVEL_MIN - 1));
     // A joining replica does not know the members yet.
@@ -61,7 +62,9 @@ export class HostLevel {
     return level;
   }
 
-  /** Adopts the level in force from a master's reply. Resolves when it is durable, or could not be stored. */
+  /**
+   * Adopts the deployment's feature level from a master's reply. Resolves when it is durable, or storing it has failed.
+   */
   learn(level: number): Promise<void> {
     if (level > FEATURE_LEVEL && this.#mayLog("newer")) {
       this.#options.env.logger.error({ error: newerNeeded(level) }, "other hosts refuse this host");
@@ -70,7 +73,7 @@ export class HostLevel {
     return this.#raise(this.#told, this.#told);
   }
 
-  /** Records that a replica holds data of this level, so that older versions do not open the directory. */
+  /** Records that a replica has stored data of this feature level, so that older versions do not open the directory. */
   keep(level: number): Promise<void> {
     return this.#raise(level, 0);
   }
@@ -93,7 +96,7 @@ export class HostLevel {
     return this.#storing;
   }
 
-  /** After a failure, the next `learn` or `keep` tries again. */
+  /** Writes the `#wanted` levels to disk. After a failure, the next `learn` or `keep` tries again. */
   async #store(): Promise<void> {
     const { env, store } = this.#options;
     const wanted = this.#wanted;

@@ -11,14 +11,17 @@ import type { HostId, ReplicaId, Target, TimeMs } from "../../shared/types/ids.j
 import type { Membership } from "../../shared/types/membership.js";
 import type { AddressBook, HelloWithBuild } from "../transport/index.js";
 
-/** A host, with the name of its machine. */
+/** One host's clock reading, with the host's Raft address and the name of its machine. */
 interface Clock extends ClockVote {
   readonly raftAddress: string;
 }
 
 export class PeerClocks {
   readonly #addressBook: Pick<AddressBook, "resolve">;
-  /** `offsetMs` is undefined for a host that reports no time: one without masters, or before version 0.5. */
+  /**
+   * The clock of each peer. `offsetMs` is undefined for a host that reports no time, because it has no masters or is
+   * older than version 0.5.
+   */
   readonly #clocks = new Map<HostId, Clock>();
   /** The host ids of members that are addressed by `host:port`. */
   readonly #hostIds = new Map<Target, HostId>();
@@ -62,8 +65,8 @@ export class PeerClocks {
   }
 
   /**
-   * The vote of a member that has not reported. Its `machine` label is unknown, so it counts as a separate machine,
-   * unless it has the same host name as a member that has reported.
+   * Returns a placeholder for a member whose host has not reported its clock. The host's `machine` label is unknown, so
+   * it counts as a separate machine, unless it has the same host name as a member that has reported.
    */
   #unheard(target: Target, heard: readonly Clock[]): ClockVote {
     const name = machineOf({ raftAddress: this.#addressBook.resolve(target) ?? target }) || target;

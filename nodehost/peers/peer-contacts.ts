@@ -1,10 +1,11 @@
 /**
  * Checks the connections between this host and its peers, even if they share no shard: it keeps a connection to a few
  * registered hosts and reports which of them accept it. Masters cannot see a wrong certificate or a firewall between
- * two hosts, because they reach all hosts through the bus.
+ * two hosts, because they reach all hosts through NATS.
  *
- * Each host connects to the next ones in the order of host ids, so each also receives the same number of connections.
- * Invariant: the cost does not grow with the size of the deployment, and a host without masters connects to nobody.
+ * Each host connects to the `CONTACTS` hosts that follow it in the order of host ids, so each host also receives the
+ * same number of connections. Invariant: the cost does not grow with the size of the deployment, and a host without
+ * masters connects to nobody.
  */
 import type { Env } from "../../shared/env/env.js";
 import type { PeerContact, RegistryView } from "../../shared/types/control.js";
@@ -35,7 +36,7 @@ export class PeerContacts {
     this.#options = options;
   }
 
-  /** Applies the hosts and the removed hosts of one page of the registry. */
+  /** Updates the known hosts from one page of the masters' host registry, which lists current and removed hosts. */
   learn({ hosts, removedHostIds }: Pick<RegistryView, "hosts" | "removedHostIds">): void {
     const before = this.#known.size;
     const removed = removedHostIds.filter((hostId) => this.#known.delete(hostId));

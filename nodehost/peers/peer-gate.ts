@@ -2,10 +2,10 @@
  * The transport's handler: filters what arrives from other hosts before the engine gets it. PeerRegister decides which
  * peers are accepted. Their messages wait until the peer's incarnation is durably recorded here.
  *
- * A peer refuses the connection if it has seen a newer incarnation of this directory, or more of its log. Invariant: a
- * single such refusal stops all replicas in this directory permanently. The directory is an outdated copy, or another
- * process uses a copy of it, so no replica in it may vote again. It would be unsafe to ask a quorum, because the others
- * may not know about the newer incarnation.
+ * A peer refuses the connection if it has seen a newer incarnation of this data directory, or a later position of this
+ * directory's log. Invariant: a single such refusal stops all replicas in this directory permanently. The directory is
+ * an outdated copy, or another process uses a copy of it, so no replica in it may vote again. It would be unsafe to ask
+ * a quorum, because the other peers may not know about the newer incarnation.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
 import { oncePerMinute } from "../../shared/env/line-budget.js";
@@ -76,7 +76,10 @@ export class PeerGate implements TransportHandler {
     this.#options.engine.onHello(hello);
   }
 
-  /** A pulse that arrives before the peer's incarnation is durably recorded is dropped. The next one follows soon. */
+  /**
+   * Passes a peer's pulse, the periodic liveness message between hosts, to the engine. A pulse that arrives before the
+   * peer's incarnation is durably recorded is dropped, because the next pulse follows soon.
+   */
   onPulse(from: Hello, pulse: HostPulse): void {
     const { engine, peers } = this.#options;
     if (peers.settled(from) === undefined) engine.onPulse(from, pulse);
@@ -141,13 +144,14 @@ export class PeerGate implements TransportHandler {
       for (const frame of frames)
         if (peers.settled(frame.from) === undefined) engine.onMessages(frame.from, frame.messages);
     };
-    // If the write fails, the messages count as lost. The next message tries the write again.
+    // If recording the peer's incarnation fails, the buffered messages are dropped. The peer's next message retries the
+    // write.
     settled.then(deliver, () => this.#held.delete(from.hostId));
   }
 
   /**
-   * Handles another process with this host's identity. The process that started later is the copy. If neither is later,
-   * the peers decide.
+   * Handles a handshake from another process with this host's identity. The process that started later is taken to run
+   * on a copied data directory, and stops its replicas. If neither is later, the peers decide.
    */
   #handleTwin(hello: Hello): void {
     const { peers, env } = this.#options;

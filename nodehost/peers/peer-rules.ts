@@ -27,14 +27,15 @@ export interface PeerRules {
 
 /** Version and feature levels of a peer, as its handshake reports them. */
 export interface PeerBuild extends Build {
-  /** `host:port` of its Raft port. */
+  /** `host:port` of the peer's Raft port. */
   readonly raftAddress: string;
   /** Feature level that the peer requires of others; 0 if none. */
   readonly requiredLevel: number;
 }
 
 /**
- * Creates a transport factory for `factories.transport` of a host. `make` creates the wrapped transport. Default: TCP.
+ * Returns a value for a host's `factories.transport` option that enforces `rules`. `make` creates the underlying
+ * transport, by default TCP.
  */
 export function withPeerRules(rules: PeerRules, make: TransportFactory = createTcpTransport): TransportFactory {
   return (setup) => withPeerLevels(new PeerLevels(rules), make)(setup);
@@ -89,7 +90,10 @@ export class PeerLevels {
     return new OpError("DL_ERR_VERSION", `${what}: install version ${versionOfLevel(required)} or later there`);
   }
 
-  /** True for unknown peers: the handshake checks them first. */
+  /**
+   * True if the peer supports the required feature level. Also true for an unknown peer, which its handshake will
+   * check.
+   */
   mayTalkTo(target: HostId | Target): boolean {
     const level = this.#levels.get(target);
     return level === undefined || level >= this.#rules.requiredLevel();
