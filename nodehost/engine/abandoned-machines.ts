@@ -1,9 +1,10 @@
 /**
- * Closes the state machines of stopped replicas. A machine is closed after its last update, and one that hangs would
- * keep its replica from ever stopping. Such a machine is abandoned: the stop continues without it, and it is closed if
- * its update ever ends.
+ * Closes the state machines of stopped replicas. A state machine is closed after its last update, so an update that
+ * hangs would keep its replica from ever stopping. Such a state machine is abandoned: the replica stops without it, and
+ * it is closed if its update ever ends.
  *
- * Invariant: the directory of an abandoned on-disk machine is not opened again, because the update may still write.
+ * Invariant: the directory of an abandoned on-disk state machine is not opened again, because the update may still
+ * write.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
@@ -13,7 +14,9 @@ import type { Replica } from "./replica.js";
 
 export class AbandonedMachines {
   readonly #env: Pick<Env, "timers" | "logger">;
-  /** The abandoned on-disk machines. The promises never reject. */
+  /**
+   * For each abandoned on-disk state machine, a promise that resolves when it has closed. The promises never reject.
+   */
   readonly #onDisk = new Map<string, Promise<void>>();
 
   constructor(env: Pick<Env, "timers" | "logger">) {
@@ -21,8 +24,9 @@ export class AbandonedMachines {
   }
 
   /**
-   * Resolves when the machine is closed or abandoned. Only a stalled machine is abandoned, or one that would hold up
-   * the requests of masters: an application that stops a replica itself may rely on a long update being finished.
+   * Closes the replica's state machine, and resolves when it is closed or abandoned. It is abandoned only if it is
+   * stalled, or if waiting for it would delay a request of the masters. An application that stops a replica itself may
+   * rely on a long update being finished.
    */
   async close(replica: Replica): Promise<void> {
     const { shardId, replicaId, rsm, isStalled, config } = replica;
@@ -47,19 +51,21 @@ export class AbandonedMachines {
     void ended.then(() => this.forget(replica));
   }
 
-  /** Throws DL_ERR_SYSTEM_BUSY if an abandoned machine still uses the directory of this replica. */
+  /** Throws DL_ERR_SYSTEM_BUSY if an abandoned state machine still uses the directory of this replica. */
   checkClosed(key: ReplicaKey): void {
     if (!this.#onDisk.has(keyOf(key))) return;
     const what = `the state machine of shard ${key.shardId} has not ended its last update, and still uses its directory`;
     throw new OpError("DL_ERR_SYSTEM_BUSY", `${what}: restart the process`);
   }
 
-  /** The replica's directory is deleted, or its machine has closed. */
+  /**
+   * Allows the replica's directory to be used again. Call this when it was deleted, or its state machine has closed.
+   */
   forget(key: ReplicaKey): void {
     this.#onDisk.delete(keyOf(key));
   }
 
-  /** Resolves when no abandoned machine uses a directory of the host. */
+  /** Resolves when no abandoned state machine uses a directory of the host. */
   async whenClosed(): Promise<void> {
     await Promise.all(this.#onDisk.values());
   }

@@ -1,10 +1,11 @@
 /**
- * Finds the replicas of this host that do not keep up with their shards, and moves their leaderships away. Raft does
- * not notice them, because their cores keep sending heartbeats and acknowledging entries. Needs no master.
+ * Finds the replicas of this host that do not keep up with applying their committed entries, and moves their
+ * leaderships away. Raft does not notice such replicas, because they keep sending heartbeats and acknowledging entries.
+ * This works without a master.
  *
  * A replica that makes no progress, or often applies late, asks the other voters for their progress, and
- * applying/diagnosis.ts compares the answers. So does a replica whose state machine is damaged
- * (applying/damage-case.ts), or that is not ready to lead (applying/unready-case.ts). Healthy replicas send nothing,
+ * applying/diagnosis.ts compares the answers. A replica also asks if its state machine is damaged
+ * (applying/damage-case.ts), or if it is not ready to lead (applying/unready-case.ts). Healthy replicas send nothing,
  * and the queries do not wake a quiesced shard.
  */
 
@@ -19,7 +20,10 @@ import { UnreadyCase } from "./applying/unready-case.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
 const POLL_MS = 500;
-/** Pause between two attempts to hand over, in election timeouts. The shard accepts no proposal during an attempt. */
+/**
+ * Pause between two attempts to transfer a leadership, in election timeouts. The shard accepts no proposal during an
+ * attempt.
+ */
 const RETRY_TIMEOUTS = 10;
 /**
  * A replica that gave up its leadership for being slow avoids leading for this long, and twice as long after each
@@ -33,12 +37,14 @@ const LEADER_BACKOFF_MS_MAX = 3_600_000;
  * with thousands of shards, their queries would slow the start, and the first host to open would get every leader.
  */
 const OPENING_CASES_MAX = 32;
-/** If no replica has started for this long, the host may not open soon, and the limit above is lifted. */
+/**
+ * If no replica has started for this long, the host's startup may not finish soon, so `OPENING_CASES_MAX` is lifted.
+ */
 const OPENING_STALLED_MS = 5_000;
 
 interface Case {
   readonly diagnosis: Diagnosis;
-  /** Takes the place of the diagnosis once the state machine is damaged. */
+  /** Set once the state machine is damaged. It is then used instead of `diagnosis`. */
   damaged?: DamageCase;
   unready?: UnreadyCase | undefined;
   nextHandOverMs: TimeMs;
@@ -66,8 +72,8 @@ export class ApplyWatch {
   }
 
   /**
-   * Called on the host's tick. `steps` counts the turns of all replicas: while it does not change, the host is idle and
-   * skips the scan.
+   * Checks the replicas; called on the host's tick. `steps` counts how often the engine has processed any replica.
+   * While it does not change, the host is idle and does not scan for new suspects.
    */
   tick(nowMs: TimeMs, steps: number): void {
     if (nowMs - this.#polledMs < POLL_MS) return;
@@ -89,8 +95,8 @@ export class ApplyWatch {
   }
 
   /**
-   * `replica` is the addressee. A damaged replica does not answer, because it could not replace the asking one. The
-   * caller flushes the transport, once for all queries of a frame.
+   * Answers another voter's query about the apply progress of `replica`. A damaged replica does not answer, because it
+   * could not take over from the asking replica. The caller flushes the transport, once for all queries of a frame.
    */
   onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
     if (!replica.serving || replica.rsm.damage !== undefined) return;
@@ -107,7 +113,10 @@ export class ApplyWatch {
     });
   }
 
-  /** `replica` is the addressee. Indexes of another lineage belong to another log. */
+  /**
+   * Records another voter's answer to a progress query of `replica`. Answers from another lineage are ignored, because
+   * their indexes belong to a different log.
+   */
   onAnswer(replica: Replica, answer: ApplyRespMessage): void {
     const { voters, lineage } = replica.raft.membership;
     if (!voters.has(answer.from) || answer.lineage !== lineage) return;
@@ -117,7 +126,7 @@ export class ApplyWatch {
     open?.unready?.onAnswer(answer.from, answer, runningMs);
   }
 
-  /** Returns true if it has sent queries. */
+  /** Re-evaluates a suspect replica and acts on the result. Returns true if it has sent queries to the other voters. */
   #poll(replica: Replica, open: Case, nowMs: TimeMs): boolean {
     const { diagnosis } = open;
     this.#pollUnready(replica, open, nowMs);
@@ -147,7 +156,11 @@ export class ApplyWatch {
     return asks;
   }
 
-  /** While the host is opening, its followers send no queries, because there may be thousands of them. */
+  /**
+   * True if the replica should let another voter lead: its data is not checked yet after a crash, or its host is still
+   * starting. On a starting host only leaders count, because there may be thousands of followers, which would all send
+   * queries.
+   */
   #isUnready({ rsm, raft }: Replica): boolean {
     return rsm.isUnchecked === true || (this.isOpening && raft.role === "leader");
   }
@@ -190,14 +203,15 @@ export class ApplyWatch {
         : "serves no more calls, and only votes";
       this.#ports.logger.warn({ shardId, replicaId }, `the damaged replica ${what}`);
     } else if (isHalted) {
-      // The state machine may have halted since the replica yielded. Setting the trouble again fails the requests that
-      // still wait for it.
+      // The state machine may have halted since the replica stopped serving calls. Calling `setTrouble` again fails the
+      // requests that still wait for the state machine.
       replica.setTrouble(trouble);
     }
     if (servesOn || raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
     open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
     const sound = open.damaged.successors();
-    // A halted leader serves nothing, so even a damaged voter does better. A halted voter refuses the leadership.
+    // Without a healthy voter, try every voter: a leader whose state machine has halted serves nothing, so even a
+    // damaged voter does better. A voter that has halted too refuses the leadership.
     const successors = sound.length > 0 ? sound : [...raft.membership.voters.keys()];
     this.#ports.handovers.begin(replica, { lasts: () => replica.yields, successors, stepsDown: sound.length > 0 });
   }
@@ -236,7 +250,10 @@ export class ApplyWatch {
     }
   }
 
-  /** An update cannot end while the process is stalled, so that time does not count against it. */
+  /**
+   * The current time minus all time for which the process was stalled. An update cannot finish during a stall, so that
+   * time must not count against the state machine.
+   */
   #runningMs(nowMs: TimeMs): TimeMs {
     return nowMs - this.#ports.lostMs();
   }

@@ -42,7 +42,7 @@ export class Drain {
     return this.#on;
   }
 
-  /** Moves all leaderships away until `endMs`. If the caller aborts, the drain ends. */
+  /** Moves all leaderships away, trying until `endMs` at the latest. If the caller aborts, the drain ends. */
   async begin(endMs: TimeMs, signal: AbortSignal | undefined): Promise<DrainResult> {
     if (signal?.aborted !== true) this.#avoidLeadership(true);
     const ports = this.#ports;
@@ -101,7 +101,7 @@ interface Move {
   readonly ports: DrainPorts;
 }
 
-/** Tries one target after the other. Returns true if another replica leads. */
+/** Tries to transfer the leadership to one voter after another. Returns true if another replica now leads. */
 async function moveOne(replica: Replica, { endMs, signal, spread, ports }: Move): Promise<boolean> {
   const tried = new Set<number>();
   const kind = kindOf(replica);

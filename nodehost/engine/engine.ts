@@ -1,6 +1,7 @@
 /**
- * Runs all replicas of one host: starts and stops them, drives them in turns, and connects them to the log, the
- * transport and the snapshot store. The engine knows these only by their ports, and time only by its Env.
+ * Runs all replicas of one host: starts and stops them, drives them in turns (batched passes over the replicas that
+ * have something to do, see turn.ts), and connects them to the log, the transport and the snapshot store. The engine
+ * knows these three only through interfaces, and reads time only from its Env.
  */
 
 import { pause, type TimerHandle } from "../../shared/env/env.js";
@@ -55,7 +56,7 @@ const RELEASE_AFTER_FATAL_MS = 1_000;
 
 interface Restart {
   readonly replicaId: ReplicaId;
-  /** The error of calls until the replica runs again. */
+  /** The error code with which calls fail until the replica runs again. */
   readonly code: "DL_ERR_DISK_FULL" | "DL_ERR_SHARD_NOT_READY";
 }
 
@@ -70,7 +71,10 @@ export class Engine {
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: Capacity;
   readonly slicer: Slicer;
-  /** Is told of each replica that has started, but not before the host has opened. */
+  /**
+   * Called for each replica that has started. For replicas that start while the host opens, the call is deferred until
+   * it has opened.
+   */
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
@@ -175,7 +179,10 @@ export class Engine {
     this.#ticker = this.#options.env.timers.every(this.#options.rttMs, () => this.#tick());
   }
 
-  /** Runs the starts that come before the API opens. Meanwhile the replicas leave the leadership to other hosts. */
+  /**
+   * Runs `start`, which starts the replicas before the host's API opens. Meanwhile these replicas leave leadership to
+   * other hosts, because no client can reach them yet.
+   */
   async whileOpening<T>(start: () => Promise<T>): Promise<T> {
     this.#applying.isOpening = true;
     try {
@@ -190,7 +197,7 @@ export class Engine {
     return this.#replicas.get(shardId);
   }
 
-  /** Replaces the configured rates for sending and receiving snapshots; 0 returns to them. */
+  /** Overrides the configured rates for sending and receiving snapshots. 0 restores the configured rates. */
   setSnapshotRate(bytesPerSecond: number): void {
     this.#ports.sendRate.override(bytesPerSecond);
     this.#receiveRate.override(bytesPerSecond);
@@ -211,8 +218,8 @@ export class Engine {
   }
 
   /**
-   * Starts a replica in one of the three forms that start.ts describes. Resolves when it has restored its snapshot and
-   * runs.
+   * Starts a replica: as an initial member, as a joining member, or from its existing data (start.ts). Resolves when it
+   * has restored its snapshot and runs.
    */
   async startReplica(spec: StartSpec): Promise<Replica> {
     const { shardId } = spec.config;
@@ -260,7 +267,10 @@ export class Engine {
     if (fault !== "") this.#broken.set(shardId, { shardId, replicaId, app, fault });
   }
 
-  /** Frees the heap, or ends the copy, at once. The masters learn of the fault, and remove the member and its data. */
+  /**
+   * Stops a new replica whose data does not fit, which immediately frees its heap or ends its snapshot transfer. The
+   * masters learn of the fault, and remove the member and its data.
+   */
   async #giveUp({ shardId, replicaId, app }: HostedReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
     // A state machine that fails to close is stopped all the same.
@@ -301,7 +311,10 @@ export class Engine {
     });
   }
 
-  /** Afterwards the replica changes no file, so its directory may be removed, copied or opened again. */
+  /**
+   * Closes the replica's state machine and waits for the removal of its old snapshots. Afterwards the replica changes
+   * no file, so its directory may be removed, copied or opened again.
+   */
   async #unload(replica: Replica): Promise<void> {
     try {
       await this.#abandoned.close(replica);
@@ -331,8 +344,8 @@ export class Engine {
   }
 
   /**
-   * Deletes the log, state, snapshots and machine directory of a stopped replica. Its id can never be used again on
-   * this host.
+   * Deletes the log, state, snapshots and state machine directory of a stopped replica. Its id can never be used again
+   * on this host.
    */
   async removeData(shardId: ShardId, replicaId: ReplicaId): Promise<void> {
     this.#checkOpen();
@@ -374,7 +387,7 @@ export class Engine {
     request.onSettled(() => this.#watched.delete(request));
   }
 
-  /** Asks the host of a future member whether it runs. */
+  /** Checks whether the host of a future member is running, and reports the result to `probe.done`. */
   probe(probe: HostProbe): void {
     this.#peers.probes.begin(probe);
   }
@@ -423,7 +436,7 @@ export class Engine {
     }
   }
 
-  /** Stores a snapshot for a running replica, then passes it to the replica's core. */
+  /** Stores an incoming snapshot for a running replica, then passes it to the replica's Raft core. */
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
     const replica = this.#replicas.get(header.shardId);
     await this.#peers.admitStream(from, header);
@@ -439,8 +452,8 @@ export class Engine {
   }
 
   /**
-   * This data directory is outdated or a copy, so nothing in it may take part in a shard. Stops and reports every
-   * replica of the host.
+   * Stops every replica of the host and reports it as faulty. Call this when the data directory is outdated or a copy,
+   * so that nothing in it may take part in a shard.
    */
   refuseDirectory(refusal: DirectoryRefusal): void {
     if (this.#refusal !== undefined) return;
@@ -475,8 +488,8 @@ export class Engine {
   // Shutdown.
 
   /**
-   * The log has failed, so durability can no longer be guaranteed. Closes the sockets at once; open requests end with
-   * an unknown outcome.
+   * Shuts the engine down because the log has failed, so that durability can no longer be guaranteed. Closes the
+   * sockets immediately; open requests end with an unknown outcome.
    */
   fatal(error: unknown): void {
     if (this.#closed) return;

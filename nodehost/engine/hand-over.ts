@@ -10,7 +10,7 @@ import type { Index, ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.j
 import type { RaftCore, RaftStatus } from "../raft/types.js";
 import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
-/** The part of a replica that a handover needs. */
+/** The part of a replica that is needed to transfer its leadership when it cannot serve its clients. */
 export interface UnfitLeader {
   readonly shardId: ShardId;
   readonly working: boolean;
@@ -22,24 +22,33 @@ export interface UnfitLeader {
   ready(): void;
 }
 
-/** A reason other than a full disk. Such a replica still stores entries, so the others need not be a quorum. */
+/**
+ * A reason other than a full disk for transferring a leadership. The old leader can still store entries in that case,
+ * so the other members need not form a quorum without it.
+ */
 export interface Cause {
   lasts(): boolean;
   /** The voters that may take over. */
   readonly successors: readonly ReplicaId[];
-  /** Steps down if a transfer does not succeed, as when the leader has a membership change left to apply. */
+  /**
+   * If true, the leader steps down when a transfer does not succeed, for example because it has a membership change
+   * left to apply.
+   */
   readonly stepsDown: boolean;
-  /** For the log, after "the leader". Default: "does not keep up". */
+  /** Completes "the leader …" in the log message. Default: "does not keep up". */
   readonly what?: string;
 }
 
 interface Attempts {
-  /** Undefined for a full disk. */
+  /** Why the leadership is transferred; undefined if the reason is a full disk. */
   readonly cause: Cause | undefined;
   readonly tried: Set<ReplicaId>;
-  /** Commit index at the beginning. Peers are compared with it, because under load they lag behind the current one. */
+  /**
+   * The commit index when the attempts began. Peers are compared with this index, because under load they always lag
+   * behind the current commit index.
+   */
   readonly commit: Index;
-  /** Until then the peers may reach `commit`. */
+  /** If no peer qualifies as a target, keep waiting until this time for peers to catch up to `commit`. */
   readonly endMs: TimeMs;
   /** Start of the last transfer. */
   triedMs: TimeMs;
@@ -57,9 +66,9 @@ export class Handovers {
   }
 
   /**
-   * Does nothing unless the replica leads. Without a cause, it has writes for which it has no disk space. Only a call
-   * or an append begins that handover: idle shards stay quiesced, and their elections would use up the space that the
-   * log reserves.
+   * Starts trying to transfer the replica's leadership; does nothing unless it leads. Without a `cause`, the reason is
+   * that it has no disk space for its writes. In that case only a client call or an append triggers this method: idle
+   * shards stay quiesced, because their elections would use up the space that the log reserves.
    */
   begin(replica: UnfitLeader, cause?: Cause): void {
     const { raft, electionTimeoutMs } = replica;
@@ -73,7 +82,10 @@ export class Handovers {
     for (const [replica, attempts] of this.#open) if (!this.#advance(replica, attempts)) this.#open.delete(replica);
   }
 
-  /** Tries one voter after the other. Returns false when there is nothing more to do before the next `begin`. */
+  /**
+   * Tries to transfer the leadership to one voter after another. Returns false when there is nothing more to do before
+   * the next `begin`.
+   */
   #advance(replica: UnfitLeader, attempts: Attempts): boolean {
     const { cause, tried, endMs } = attempts;
     const { shardId, raft } = replica;
@@ -102,7 +114,10 @@ export class Handovers {
     return true;
   }
 
-  /** Called during a transfer, because then the log does not grow and the target can have all of it. */
+  /**
+   * Steps down, provided that the transfer's target is in contact and has the whole log. Called during a transfer,
+   * because then the log does not grow and the target can catch up completely.
+   */
   #stepDown(replica: UnfitLeader, { peers, transferTarget, last }: RaftStatus, nowMs: TimeMs): void {
     if (!peers.some(({ replicaId, active, match }) => replicaId === transferTarget && active && match === last)) return;
     this.#logger.warn({ shardId: replica.shardId }, "the leader does not keep up: leadership given up");
@@ -116,7 +131,7 @@ function targetOf(status: RaftStatus, { cause, tried, commit }: Attempts): Repli
     const peers = status.peers.filter(({ replicaId }) => cause.successors.includes(replicaId));
     return bestTarget({ ...status, peers }, { tried });
   }
-  // Otherwise the next leader would accept proposals that time out with an unknown outcome, where this one refuses them
-  // with the reason.
+  // Transfer only if the other members can commit without this replica. Otherwise the next leader would accept
+  // proposals that time out with an unknown outcome, whereas this leader refuses them with a reason.
   return hasQuorumOfPeers(status, commit) ? bestTarget(status, { tried }) : undefined;
 }

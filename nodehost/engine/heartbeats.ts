@@ -1,7 +1,8 @@
 /**
- * Passes heartbeats and their responses to the core immediately, without a turn: in a busy shard they are most of the
- * messages, and rarely cause more than one further message. Everything else that they cause is done in a turn. If the
- * replica already waits for a turn, its heartbeats wait for it, too, so that no message overtakes an earlier one.
+ * A fast path that passes heartbeats and their responses to the Raft core immediately, without waiting for a turn, the
+ * engine's batched pass over its replicas (turn.ts). In a busy shard they are most of the messages, and rarely cause
+ * more than one further message. Everything else that they cause is done in a turn. If the replica is already scheduled
+ * for a turn, its heartbeats wait for that turn too, so that no message overtakes an earlier message.
  */
 import { errorText } from "../../shared/errors.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
@@ -13,17 +14,20 @@ import type { StallWatch } from "./stall.js";
 export interface BeatPorts {
   readonly hosts: HostWatch;
   readonly stall: StallWatch;
-  /** Adds the replica to the next turn. */
+  /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
-  /** The replica was active outside of a turn: its deadline has changed, and its messages must be flushed. */
+  /**
+   * Called after the replica has handled input on the fast path: its deadline has changed, and its messages must be
+   * flushed.
+   */
   settled(replica: Replica): void;
 }
 
 export class Beats {
   readonly #ports: BeatPorts;
   /**
-   * Election deadlines that were already extended because of a stall. They are not extended again: on a starved host
-   * every deadline expires during a stall, and no shard would ever elect a leader.
+   * Election deadlines that were already extended because this process stalled. They are not extended again: on a host
+   * that is starved of CPU time every deadline expires during a stall, and no shard would ever elect a leader.
    */
   readonly #excused = new WeakMap<Replica, TimeMs>();
 
@@ -32,8 +36,8 @@ export class Beats {
   }
 
   /**
-   * Passes a heartbeat, a response, or a message that accompanies them to the core. Returns false if the message must
-   * wait for a turn.
+   * Passes a heartbeat, its response, or an accompanying lease or memory message directly to the Raft core. Returns
+   * false if the message must instead be queued for the engine's next turn.
    */
   take(replica: Replica, message: Message, nowMs: TimeMs): boolean {
     if (!isBeat(message) || replica.scheduled || replica.raft.quiesced) return false;
@@ -46,7 +50,10 @@ export class Beats {
     return true;
   }
 
-  /** A deadline of the core has expired. Heartbeats of a leader leave now, everything else waits for the turn. */
+  /**
+   * Handles an expired deadline of the Raft core. A leader sends its heartbeats immediately; anything else is left to
+   * the engine's next turn.
+   */
   tick(replica: Replica, nowMs: TimeMs): void {
     if (replica.scheduled) return;
     if (replica.raft.role !== "leader") {

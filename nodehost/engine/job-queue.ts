@@ -24,7 +24,7 @@ export class JobQueue {
     this.#now = now;
   }
 
-  /** `cost` is at most the budget. */
+  /** Queues a job. `cost` must not exceed the budget. */
   run(run: () => Promise<void>, cost: number): void {
     this.#waiting.push({ run, cost });
     this.#next();

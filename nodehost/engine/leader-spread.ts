@@ -1,15 +1,16 @@
 /**
- * Ranks the hosts that take over the leaders of a draining host, so that the least loaded ones get the most. It needs no
- * master: a host's load is estimated from the shards that it leads among those that have a replica here.
+ * Ranks the hosts that take over the leaders of a draining host, so that the least loaded hosts get the most leaders.
+ * It needs no master: a host's load is estimated by counting the shards that it leads, among the shards with a replica
+ * on this host.
  */
 import { LIMITS } from "../../shared/limits.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "./replica.js";
 
-/** For this long, a restart explains why a host leads nothing. */
+/** A host that restarted within this time and leads no shard is assumed to have lost its leaders in the restart. */
 const RESTART_WINDOW_MS = 600_000;
 
-/** Each kind is spread separately, so that many idle shards do not hide a few active ones. */
+/** Active and idle shards are spread separately, so that many idle shards do not hide a few active ones. */
 export type ShardKind = "active" | "idle";
 
 export interface Restarts {
@@ -22,9 +23,15 @@ export function kindOf({ raft }: Replica): ShardKind {
 
 export class LeaderSpread {
   readonly #leaders: Record<ShardKind, Map<Target, number>> = { active: new Map(), idle: new Map() };
-  /** These hosts have just started, so their code is not optimized yet. That only breaks ties. */
+  /**
+   * The hosts that have just restarted, so that V8 has not optimized their code yet. They rank last among equally
+   * loaded hosts.
+   */
   readonly #cold: ReadonlySet<Target>;
-  /** These hosts let their last transfer time out, which blocks a shard's writes for an election timeout. */
+  /**
+   * The hosts to which the last leadership transfer timed out. They rank last, because a timeout blocks a shard's
+   * writes for an election timeout.
+   */
   readonly #unresponsive = new Set<Target>();
 
   constructor(replicas: Iterable<Replica>, restarts: Restarts, nowMs: TimeMs) {
@@ -43,7 +50,7 @@ export class LeaderSpread {
       }
     }
     // A host that leads nothing without having restarted is probably kept free of leaders, because it is slow, drained
-    // or in a distant zone. It counts as an average host, so that it does not attract all of them.
+    // or in a distant zone. It counts as an average host, so that it does not attract all the leaders.
     const restarted = restarts.restartedSince(nowMs - RESTART_WINDOW_MS);
     for (const counts of Object.values(this.#leaders)) {
       const average = [...counts.values()].reduce((sum, count) => sum + count, 0) / Math.max(1, leading.size);

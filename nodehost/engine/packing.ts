@@ -1,6 +1,7 @@
 /**
- * Packs the replicas that have been quiesced for a while into rows (raft/row.ts). A shard in use quiesces between its
- * requests and stays unpacked, because each unpacking leaves garbage in the old generation of the heap.
+ * Saves memory by packing the state of replicas that have been quiesced for a while into a compact form (raft/row.ts).
+ * A shard in use quiesces between its requests, but stays unpacked, because each unpacking leaves garbage in the old
+ * generation of the heap.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "./replica.js";
@@ -11,10 +12,12 @@ const POLL_MS = 1_000;
 
 export class Packing {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** `steps` at the last scan, if all replicas were packed then. An idle host skips further scans. */
+  /**
+   * The value of `steps` at the last scan, if all replicas were packed then. While it is unchanged, scans are skipped.
+   */
   #doneAtSteps: number | undefined;
 
-  /** `steps` is the number of replicas summed over all turns. */
+  /** Packs the replicas that are due. `steps` counts how often the engine has processed any replica. */
   tick(nowMs: TimeMs, replicas: Iterable<Replica>, steps: number): void {
     if (nowMs - this.#polledMs < POLL_MS || steps === this.#doneAtSteps) return;
     this.#polledMs = nowMs;
@@ -24,7 +27,8 @@ export class Packing {
       this.#doneAtSteps = undefined;
       const { rest } = replica.watched;
       if (rest === undefined) continue;
-      // Counted from the first scan, so that quiescing need not read the clock.
+      // The idle time counts from the first scan that sees the replica quiesced, so that quiescing need not read the
+      // clock.
       rest.seenMs ??= nowMs;
       const afterMs = Math.min(AFTER_MS_MAX, AFTER_ELECTION_TIMEOUTS * replica.electionTimeoutMs);
       if (nowMs - rest.seenMs >= afterMs) replica.pack();

@@ -1,6 +1,7 @@
 /**
- * The identity of peers: whose messages count (PeerDataDirs), whether the replicas of this host may take part
- * (IdentityCheck), and telling other hosts how far this host's log is durable (DurabilityHeartbeat).
+ * Combines the checks that detect lost or copied data directories: whose messages are accepted (PeerDataDirs), whether
+ * the replicas of this host may take part in Raft (IdentityCheck), and telling other hosts how far this host's log is
+ * durable (DurabilityHeartbeat).
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -46,7 +47,7 @@ export class Peers {
     this.probes = new HostProbes(ports);
   }
 
-  /** The replica is registered and about to run. `isFirst`: this host had no data of it before. */
+  /** Starts the identity check of a replica that is about to run. `isFirst` is true if this host had no data of it. */
   started(replica: Replica, found: RecoveredReplica, isFirst: boolean): void {
     const { shardId, replicaId, raft } = replica;
     this.#peerDataDirs.started(shardId);
@@ -64,7 +65,10 @@ export class Peers {
     this.#beat.changed();
   }
 
-  /** The member `added` may not know the replica yet; undefined if a snapshot replaced the whole membership. */
+  /**
+   * Introduces the replica to the new member `added`, which may not know it yet. If a snapshot replaced the whole
+   * membership, `added` is undefined and the replica is introduced to all members.
+   */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void {
     this.#beat.changed();
     for (const [replicaId, target] of membersOf(replica.raft.membership)) {
@@ -82,7 +86,10 @@ export class Peers {
     if (this.#isFlushDue) this.#flush();
   }
 
-  /** A starting peer asks about thousands of shards. The answers to one frame share one write to the socket. */
+  /**
+   * Flushes the transport, but not before the current incoming frame is handled. A starting peer asks about thousands
+   * of shards, and the answers to one frame then share one write to the socket.
+   */
   #flush(): void {
     this.#isFlushDue = this.#isInFrame;
     if (!this.#isInFrame) this.#options.ports.transport.flush();
@@ -108,7 +115,7 @@ export class Peers {
     }
   }
 
-  /** See PeerDataDirs. */
+  /** Checks the data directory of a snapshot's sender; see `PeerDataDirs.admitStream`. */
   admitStream(from: Hello, header: SnapshotHeader): Promise<void> {
     return this.#peerDataDirs.admitStream(from, header);
   }
@@ -121,7 +128,7 @@ export class Peers {
     this.#identityCheck.onUnreachable(target);
   }
 
-  /** See IdentityCheck. */
+  /** Resolves when no restarted replica is waiting for the answers to its identity check any more. */
   whenAsked(): Promise<void> {
     return this.#identityCheck.whenAsked();
   }
@@ -156,8 +163,8 @@ export function isReadable(message: Message): boolean {
 /**
  * Tells the hosts of all other members how far this host's log is durable, once a second while the host writes.
  * Acknowledgements reach only the leader of a shard. With these messages the host of every member knows the current
- * incarnation of the others and roughly what they have acknowledged, so any of them can detect an old copy of a data
- * directory.
+ * incarnation of the other hosts and roughly what they have acknowledged, so any of them can detect an old copy of a
+ * data directory.
  */
 class DurabilityHeartbeat {
   readonly #logDb: LogDb;

@@ -3,7 +3,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { RaftConfig, TunableRaftConfig } from "../raft/types.js";
 import type { FullReplicaConfig } from "./common/config.js";
 
-/** Written out field by field: with a spread, V8 would keep a separate object shape for each of these objects. */
+/** The result is written out field by field: with a spread, V8 would keep a separate object shape for each result. */
 export function raftConfig(config: FullReplicaConfig, rttMs: number): RaftConfig {
   return {
     shardId: config.shardId,

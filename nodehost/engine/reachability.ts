@@ -5,7 +5,10 @@
 import { type OpError, systemCode } from "../../shared/errors.js";
 import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
 
-/** Nothing listens on the port, or the name does not exist, as for a pod that has not been created. */
+/**
+ * Connection errors which show that the peer is not running: nothing listens on the port, or the name does not exist,
+ * as for a pod that has not been created.
+ */
 const STOPPED_CODES: readonly string[] = ["ECONNREFUSED", "ENOTFOUND"];
 /** A peer that sent something this recently is running. */
 const RECENT_MS = 3_000;
@@ -56,7 +59,7 @@ export class Reachability {
     return this.#failures.get(target) ?? "silent";
   }
 
-  /** A sentence for operators. Empty if the peer is connected or stopped. */
+  /** Describes the connection problem with a peer for operators. Empty if the peer is connected or stopped. */
   problemOf(target: Target): string {
     const state = this.stateOf(target);
     const peer = `peer ${this.#ports.addressOf(target) ?? target}`;

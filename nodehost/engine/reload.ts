@@ -1,7 +1,7 @@
 /**
  * Changes settings of a running replica: snapshots, the check of membership changes, and the Raft protocol. Its ids and
- * its kind of member are fixed. With `leaseRead` the election settings are fixed as well, because other members rely on
- * promises that depend on them.
+ * its kind of member are fixed. With `leaseRead` the election settings are fixed as well, because the leader relies on
+ * granted read leases that depend on them.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
@@ -26,7 +26,7 @@ const RELOADABLE = [
   "promotionMaxLagEntries",
   "strictReconfig",
 ] as const;
-/** Settings on which the promises of a lease depend. */
+/** The settings on which granted read leases depend. They cannot change while `leaseRead` is on. */
 const OF_LEASES = ["electionTicks", "checkQuorum"] as const;
 
 /** The settings that can change while a replica runs. Omitted ones stay as they are. */

@@ -1,7 +1,8 @@
 /**
- * One replica: its Raft core, its state machine and its open requests. A turn (turn.ts) calls `step`, `emit` and
- * `apply` in that order; everything else only queues input and requests a turn, except for heartbeats (heartbeats.ts).
- * An error inside a replica fences that replica, and the host keeps running.
+ * One replica: its Raft core, its state machine and its pending requests. In each turn, a batched pass over the
+ * replicas that have something to do (turn.ts), the engine calls `step`, `emit` and `apply` in that order; everything
+ * else only queues input and requests a turn, except for heartbeats (heartbeats.ts). An error inside a replica fences
+ * that replica, and the host keeps running.
  */
 
 import { PHRASES } from "../../shared/codec/older-peers.js";
@@ -40,12 +41,12 @@ import { type RestoreOwner, Restorer } from "./snapshots/snapshot-restorer.js";
 import { Snapshotter } from "./snapshots/snapshotter.js";
 
 /**
- * A caller that waits only for the commit does not wait for `update`. Its proposals are held back like other proposals only
- * once this many commands are unapplied, which bounds the backlog of the state machine.
+ * A caller that waits only for the commit does not wait for `update`, so a slow state machine does not delay its
+ * proposals. That changes once this many commands are unapplied, which bounds the backlog of the state machine.
  */
 const UNAPPLIED_COMMANDS_FREE = 1024;
 
-/** The parts of a replica, created in start.ts. `raft` and `rsm` exist before the first turn. */
+/** The parts of a replica, which start.ts creates before the replica first runs. */
 export interface ReplicaParts {
   readonly config: FullReplicaConfig;
   readonly app: string;
@@ -59,7 +60,7 @@ export interface TurnPorts extends ReplicaPorts {
   readonly beats: BeatPort;
   readonly handovers: Handovers;
   readonly capacity: Capacity;
-  /** Adds the replica to the next turn. */
+  /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
   /**
    * The replica's membership changed. The member `added` may not know this replica yet; undefined if a snapshot
@@ -84,11 +85,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   readonly raft: RaftCore;
   readonly rsm: ReplicaStateMachine;
   readonly snapshotter: Snapshotter;
-  /** Undefined until the first request, and after `pack`. */
+  /** Tracks the pending requests. Undefined until the first request, and after `pack` has freed it. */
   #requests: RequestTracker | undefined;
-  /** The counts of requests while the replica has no tracker. */
+  /** The request counters, kept here while `#requests` is undefined. */
   #counts: RequestCounts;
-  /** The replica is part of the next turn. */
+  /** True while the replica is queued for the engine's next turn (turn.ts). */
   scheduled = false;
   armedSlot = UNARMED;
   readonly watched = new Watched();
@@ -98,7 +99,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   hold = "";
   /** Set while the replica does not keep up with its shard, or is damaged. Only apply-watch.ts changes it. */
   trouble: ApplyTrouble | undefined;
-  /** Undefined until the first entry, and after `pack`. */
+  /** Measures how long committed entries wait to be applied. Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
   #isDrained = false;
   #defersToReady = false;
@@ -112,12 +113,14 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   onLeadershipChange: (() => void) | undefined;
   readonly #ports: TurnPorts;
   readonly #routes: Routes;
-  /** Undefined when empty. Usually a step has only one message. */
+  /** The messages that wait for the next `step`; undefined if there are none. Usually there is only one. */
   #inbox: Message[] | undefined;
-  /** True if reads or leader requests wait for the next step. Otherwise a step skips their queues. */
+  /**
+   * True if reads, leadership transfers or promotions wait for the next `step`. Otherwise `step` skips their queues.
+   */
   #asked = false;
   readonly #applyLoop: ApplyLoop;
-  /** These are created on demand, because most replicas never need them. */
+  /** This field and the next three are created on demand, because most replicas never need them. */
   #lookups: ShardQueue | undefined;
   #held: HeldProposals | undefined;
   #restorer: Restorer | undefined;
@@ -155,7 +158,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#removalGrace;
   }
 
-  /** The queries that wait for their turn to call `lookup`. */
+  /** The queue in which queries wait for event loop time to call the state machine's `lookup`. */
   get lookups(): ShardQueue {
     this.#lookups ??= new ShardQueue(this.#ports.slicer.calls, this.shardId);
     return this.#lookups;
@@ -173,12 +176,12 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#requests ?? this.#counts;
   }
 
-  /** An upper bound; see `PendingProposals.size`. */
+  /** An upper bound on the number of proposed commands that have no result yet; see `PendingProposals.size`. */
   get openProposals(): number {
     return this.#requests?.proposals.size ?? 0;
   }
 
-  /** True while proposals are held back before they enter the log. */
+  /** True while proposals are waiting for capacity before they may enter the log. */
   get isHoldingBack(): boolean {
     return this.#held !== undefined && this.#held.size > 0;
   }
@@ -195,7 +198,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.fault === "" && !this.#stopped;
   }
 
-  /** True if the replica works and takes part in its shard. */
+  /** True if the replica has neither failed nor stopped, and its identity check allows it to take part in its shard. */
   get serving(): boolean {
     return this.working && this.hold === "";
   }
@@ -222,7 +225,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.trouble?.kind === "stalled";
   }
 
-  /** True if the state machine is damaged, so that this replica leaves the calls to the other replicas. */
+  /** True if this replica leaves client calls to the other replicas, because its state machine is damaged. */
   get yields(): boolean {
     return this.trouble?.kind === "damaged" && this.trouble.servesOn !== true;
   }
@@ -236,7 +239,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#ports.capacity.answerOf(this).handover !== "never";
   }
 
-  /** Undefined if it accepts all writes. */
+  /** Which writes the replica refuses for lack of disk or memory, and why. Undefined if it accepts all writes. */
   get refusal(): WriteRefusal | undefined {
     return this.working ? this.#ports.capacity.refusalOf(this) : undefined;
   }
@@ -268,12 +271,15 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.raft.leaderContactMs;
   }
 
-  /** Adds this replica to the next turn. */
+  /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(): void {
     this.#ports.ready(this);
   }
 
-  /** Reduces a quiesced replica without open requests to a few numbers, to save memory. The next input restores what it needs. */
+  /**
+   * Saves memory by packing the state of a quiesced replica that has no pending requests. The next input recreates what
+   * it needs.
+   */
   pack(): void {
     if (this.scheduled || this.#requests?.idle === false || !this.raft.pack()) return;
     if (this.trouble === undefined) this.applyDelay = undefined;
@@ -297,7 +303,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
-  /** A stall fails the open requests of remote callers, so that they try another replica. */
+  /**
+   * Records that the replica does not keep up or is damaged; undefined means that it has recovered. If the state
+   * machine is stalled or halted, the pending requests of remote callers fail, so that they try another replica.
+   */
   setTrouble(trouble: ApplyTrouble | undefined): void {
     this.trouble = trouble;
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
@@ -305,12 +314,12 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
-  /** The error for callers that can try another replica, while this replica is stalled or `yields`. */
+  /** The error for callers that can try another replica, while this replica's state machine is stalled or damaged. */
   stalledError(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
   }
 
-  // Inputs: they only queue, and request a turn.
+  // Inputs. These methods only queue the input, and schedule the replica for the engine's next turn.
 
   /** Accepts a message from a peer. It is dropped if the inbox is full, because Raft tolerates message loss. */
   deliver(message: Message, fromHost: string, nowMs: TimeMs): void {
@@ -341,10 +350,12 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
-      // A repair must not wait for a burst, and at most one membership change is in the log.
+      // Membership changes are exempt from the queue limits: a repair must not wait for a burst of writes, and at most
+      // one membership change is in the log.
       (type === EntryType.ConfigChange ? undefined : tracker.limitRefusal(commands));
     if (refusal !== undefined) return refusal;
-    // Commands and barriers keep their order.
+    // If earlier proposals are waiting, queue this proposal behind them, so that commands and barriers keep their
+    // order.
     if (this.isHoldingBack && type !== EntryType.ConfigChange)
       return this.#holdProposal({ request, type, commands, session }, undefined);
     const obstacle = this.#admit(request, type, commands, request.deadlineMs - request.timeoutMs);
@@ -357,11 +368,15 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker;
     if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow;
-    // A shard with nothing in flight in the log may overtake the shards that have filled the host's window.
+    // A shard with nothing in flight gets twice the limit of the host's log, so that it can overtake the shards that
+    // have filled that log.
     return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow;
   }
 
-  /** The masters' own shard must work under any load. Without a leader, the core drops a proposal immediately. */
+  /**
+   * True if proposals bypass the log's admission control. Shard 0 must work under any load, and without a leader the
+   * Raft core drops a proposal immediately anyway.
+   */
   get #needsNoWindow(): boolean {
     return this.shardId === 0 || this.raft.leaderId === 0;
   }
@@ -373,7 +388,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const { window, proposals } = this.#tracker;
     let bytes = 0;
     for (const command of commands) bytes += command.length;
-    // Object commands have already run, and the executor checked the window before it ran them.
+    // Object commands skip this check: they have already run, and their executor checked the log's capacity before it
+    // ran them.
     if (!this.holdsObjects) {
       const waitsForUpdate = !request.notifyCommit || proposals.size >= UNAPPLIED_COMMANDS_FREE;
       const fits = waitsForUpdate
@@ -408,7 +424,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return held.add(proposal, obstacle);
   }
 
-  /** Checks again, because the writes ahead of this one may have filled the heap or the disk. */
+  /**
+   * Submits a proposal that had to wait. Repeats the checks, because the writes ahead of it may have filled the heap or
+   * the disk.
+   */
   #submitHeld({ request, type, commands, session }: Proposal, nowMs: TimeMs): OpError | Obstacle | undefined {
     if (!this.serving) return this.whyNotWorking();
     if (this.#isTurnedAway(request, type)) return this.stalledError();
@@ -429,8 +448,9 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   /**
-   * A stall may end, so callers in this process wait it out. Entries that never reach the state machine are accepted even if
-   * its data is damaged.
+   * True if the request must be rejected because the state machine is damaged or stalled. A stall may end, so it
+   * rejects only remote callers, and callers in this process wait. Entries that never reach the state machine are
+   * accepted even if its data is damaged, unless it has halted.
    */
   #isTurnedAway({ isRemote }: RequestState, type: EntryType = EntryType.Application): boolean {
     if (this.yields) return type === EntryType.Application || this.rsm.isHalted === true;
@@ -460,7 +480,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return add(this.#tracker.leading);
   }
 
-  /** Call it when the condition in `hold` is met. The replica then waits for a whole election timeout before it campaigns. */
+  /**
+   * Lets the replica take part in Raft, once its identity check has passed. It then waits for a whole election timeout
+   * before it campaigns.
+   */
   admit(nowMs: TimeMs): void {
     this.hold = "";
     this.raft.yieldElection(nowMs);
@@ -491,7 +514,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     else if (isDue) this.#ports.beats.tick(this, nowMs);
   }
 
-  // The turn.
+  // The phases of a turn (turn.ts).
 
   /** Phase 1: passes all queued input to the core. */
   step(nowMs: TimeMs): void {
@@ -513,7 +536,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     }
   }
 
-  /** Sends the messages that need not wait for the rest of the output. */
+  /** Sends the Raft core's outgoing messages immediately, without processing the rest of its output. */
   sendReady(): void {
     this.#routes.send(this.raft.membership, this.raft.takeMessages());
   }
@@ -542,7 +565,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.working && !this.isRestoring && this.#applyLoop.run(budgetMs);
   }
 
-  /** Counts the time of `apply` as a cost of this host's calls, unless the replica only follows other hosts. */
+  /**
+   * Records the duration of `apply` as application time of this host's calls, but only while the replica has pending
+   * proposals of its own.
+   */
   chargeApply(tookMs: number): void {
     if (this.openProposals > 0) this.#ports.slicer.calls.meter.addApplying(tookMs);
   }
@@ -559,7 +585,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#requests?.proposals.refuse(sequence, code);
   }
 
-  /** Requests a turn, which makes apply-watch.ts check this replica. */
+  /** Logs that the state machine's data is damaged, and schedules the replica, which makes apply-watch.ts check it. */
   onDamaged(): void {
     const { shardId, replicaId, rsm } = this;
     this.#ports.logger.error({ shardId, replicaId, damage: rsm.damage?.what }, "the data of the replica is damaged");
@@ -600,7 +626,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#endAs(code === "DL_ERR_REPLICA_FENCED" ? PHRASES.fenced + why : refusedFault({ code, detail: why }), code);
   }
 
-  /** This replica has applied its own removal. It serves no more requests, but answers its peers for a while. */
+  /**
+   * Called when this replica has applied its own removal. It serves no more requests, but answers its peers for a
+   * while.
+   */
   #leave(): void {
     this.#grace.linger(this.electionTimeoutMs);
     this.#endAs("removed", FENCE_CODES.removed);
@@ -617,7 +646,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #endAs(fault: string, code: ErrorCode): void {
     this.fault = fault;
     this.#faultCode = code;
-    // A read has no effect. With an unknown outcome, clients would not ask another replica.
+    // Fail the reads separately, as rejected: a read has no effect, and after an unknown outcome clients would not ask
+    // another replica.
     this.#requests?.reads.failAll("terminated", this.whyNotWorking());
     this.#failAll(new OpError(code, `${this.#name}: ${fault}`, { outcome: "unknown" }));
     this.snapshotter.cancel();
@@ -673,7 +703,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     }
     for (const dropped of out.dropped) this.#tracker.drop(dropped);
     if (out.dropped.length > 0 && this.#tracker.isWaiting) this.ready();
-    // The tracker also logs the promotions that nobody requested.
+    // Use `#tracker`, which creates a tracker if necessary, because it also logs the promotions that nobody requested.
     if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker.leading.ended(out);
     for (const request of out.snapshotRequests) this.snapshotter.send(request);
     if (out.leader !== undefined && this.working) {
@@ -688,7 +718,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #persist(update: RaftUpdate): void {
     const { hardState, blocks, snapshot } = update;
     const parts = { shardId: this.shardId, replicaId: this.replicaId, hardState, blocks };
-    // Proposals that followers forward are not refused, and would fill the memory of a leader that cannot store them.
+    // A leader without disk space transfers its leadership. It does not refuse the proposals that followers forward,
+    // and they would fill its memory.
     if (this.raft.role === "leader" && this.#ports.capacity.answerOf(this).handover === "atOnce")
       this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);
@@ -749,15 +780,13 @@ const ROUTES_MAX = 64;
 const FORWARDING_MS = 1_000;
 
 /**
- * Finds the host for each message of a replica. A message that only tells a follower the commit index may be delayed until
- * the next message to that host, which saves a system call and a turn on both sides. It is not delayed while callers wait on
- * followers.
+ * Finds the host for each message of a replica. A message that only tells a follower the commit index may be delayed
+ * until the next message to that host, which saves a system call and a pass of the engine on both hosts. It is not
+ * delayed while followers are forwarding proposals, because their callers wait for the commit index.
  */
 class Routes {
   readonly #send: ReplicaPorts["send"];
-  /**
-   * Hosts of replicas that are not in the membership (yet): those from which their messages came. Created on demand.
-   */
+  /** The hosts of replicas that the membership does not list (yet), learned from their messages. Created on demand. */
   #strangers: Map<ReplicaId, Target> | undefined;
   /** When a peer last forwarded a proposal; undefined if that was more than `FORWARDING_MS` ago. */
   #forwardedMs: TimeMs | undefined;
@@ -778,7 +807,8 @@ class Routes {
 
   send(membership: Membership, messages: readonly Message[]): void {
     for (const message of messages) {
-      // A joining replica replays memberships from before a recovery, which may have moved the leader.
+      // A joining replica replays memberships from before a recovery from a lost quorum, which may have moved the
+      // leader to another host. If the membership is that old, prefer the host from which the peer's messages came.
       const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
       const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
       const isNotice = message.type === MessageType.Replicate && message.blocks.length === 0;

@@ -10,12 +10,16 @@ import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
 /** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
 const HANG_FACTOR = 20;
-/** The number of leaderships that are transferred on trial during the first slow append. */
+/**
+ * At most this many leaderships are transferred during the first slow append, as a trial of whether another host's disk
+ * is really faster.
+ */
 const FIRST_TRIALS = 16;
 
 /**
- * While commands are held back, the disk counts as slow once a peer has been ahead by `share` of the pending entries at
- * every tick for `afterMs`. Each check visits all replicas, so the next attempt waits for `pauseMs` if no peer is.
+ * While commands wait in front of the log, appends stay short even on a slow disk. The disk then counts as slow once a
+ * peer has been ahead by the fraction `share` of the pending entries at every tick for `afterMs`. Each check visits all
+ * replicas, so if no peer is ahead, the next check waits for `pauseMs`.
  */
 const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
 
@@ -36,44 +40,47 @@ export interface LedReplica {
 }
 
 /**
- * The target of a transfer must be a host with a faster disk: one that had acknowledged most entries that were not
- * durable here when the append was half as old as tolerated. If all disks are equally slow, no host is known to be faster, and
- * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
- * not succeed within an election timeout, the leader steps down.
+ * The target of a transfer must be a host with a faster disk. A host qualifies if, when the append had run for half the
+ * tolerated time, it had acknowledged most of the entries that were not yet durable here. If all disks are equally
+ * slow, no host is known to be faster, and the leaders stay: their heartbeats need no disk, and each transfer would
+ * only cost an election. If a transfer does not succeed within an election timeout, the leader steps down.
  *
  * That evidence can mislead: on a shared disk, a peer may have finished its write just before the disk stalled for all
- * hosts. So only a few leaderships move at first. The others follow if one of these shards elects a leader while the
- * append is still pending here, because votes must be durable.
+ * hosts. So only a few leaderships move at first. The remaining leaderships follow if one of these shards elects a
+ * leader while the append is still pending here, because votes must be durable.
  *
  * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
  * then, and so does the vote for a successor: the shard would only lose its leader.
  */
 export class SlowDisk {
   readonly #ports: SlowDiskPorts;
-  /** Start of the transfer of each leadership. */
+  /** For each shard, when the transfer of its leadership began. */
   readonly #since = new Map<ShardId, TimeMs>();
   /** Tolerated age of an append: half of the shortest election timeout of all replicas. */
   #slowAfterMs = Number.POSITIVE_INFINITY;
   #checkedMs: TimeMs = 0;
   /**
-   * Age of the append, counting at most one tick per check. A busy event loop, as in a cold start with thousands of
-   * shards, learns late that a write has finished, and that delay is not the disk's.
+   * How long the current append has been running, counting at most one tick per check. A busy event loop, as in a cold
+   * start with thousands of shards, learns late that a write has finished, and the disk is not to blame for that delay.
    */
   #waitedMs = 0;
-  /** The replicas that began a transfer during this append. */
+  /** The replicas that began a leadership transfer during the current append. */
   readonly #trials = new Set<LedReplica>();
   /**
-   * Doubles after each slow append that reaches this limit, so that a disk that stays slow soon loses all its leaders.
+   * How many leaderships may move on trial during one slow append. It doubles after each append that reaches this
+   * limit, so that a disk that stays slow soon loses all its leaders.
    */
   #trialsMax = FIRST_TRIALS;
   #lastTrialMs: TimeMs = 0;
   /**
-   * Hosts that were ahead of this disk when the append reached half of the tolerated age; undefined if this was not
-   * checked yet.
+   * The hosts whose disks were ahead of this host's when the current append had run for half of `#slowAfterMs`.
+   * Undefined until that has been checked.
    */
   #faster: ReadonlySet<Target> | undefined;
 
-  /** The hosts that have been far ahead at every tick since `sinceMs`, while commands were held back. */
+  /**
+   * The hosts that have been far ahead of this disk at every tick since `sinceMs`, while commands waited for the log.
+   */
   #outrun: { readonly sinceMs: TimeMs; readonly hosts: ReadonlySet<Target> } | undefined;
   #nextBacklogCheckMs: TimeMs = 0;
 
@@ -81,7 +88,9 @@ export class SlowDisk {
     this.#ports = ports;
   }
 
-  /** Must be called for every replica that starts. */
+  /**
+   * Adapts the tolerated append time to the replica's election timeout. Must be called for every replica that starts.
+   */
   expect(replica: LedReplica): void {
     this.#slowAfterMs = Math.min(this.#slowAfterMs, this.#electionTimeoutMs(replica) / 2);
   }
@@ -116,7 +125,10 @@ export class SlowDisk {
     });
   }
 
-  /** A series of short appends that a peer outruns all the time counts as one long append. */
+  /**
+   * Returns the age of the backlog, which is treated like the age of one long append: how long some peer has stayed far
+   * ahead of this disk, minus `BACKLOG.afterMs`.
+   */
   #backlogAgeMs(replicas: Iterable<LedReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};
     const hosts = new Set([...hostsAhead(replicas, BACKLOG.share)].filter((host) => before?.has(host) ?? true));
@@ -170,8 +182,9 @@ export class SlowDisk {
 }
 
 /**
- * Hosts that have made durable more than `share` of the entries that this host leads and has not made durable yet. A host
- * with an equally slow disk is often ahead by a few entries, because its writes end at other moments.
+ * Returns the hosts that have made durable more than the fraction `share` of the entries that this host's leaders have
+ * not made durable yet. A host with an equally slow disk is often ahead by a few entries, because its writes end at
+ * other moments.
  */
 function hostsAhead(replicas: Iterable<LedReplica>, share: number): Set<Target> {
   const leads = new Map<Target, number>();

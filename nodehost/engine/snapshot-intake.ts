@@ -19,10 +19,10 @@ export interface IncomingSnapshot {
 }
 
 /**
- * Resolves when the snapshot is durable, or not needed. An interrupted transfer resumes where it stopped, if the sender
- * still has the same file. The stream of an on-disk state machine starts again, because the sender no longer has the
- * state from which it was made. A complete file that the core does not install is removed with the next snapshot, or at
- * the next start.
+ * Receives a snapshot, and resolves when it is durable or turns out not to be needed. An interrupted transfer resumes
+ * where it stopped, if the sender still has the same file. The stream of an on-disk state machine starts again, because
+ * the sender no longer has the state from which it was made. A complete file that the core does not install is removed
+ * with the next snapshot, or at the next start.
  */
 export async function takeSnapshot(
   replica: Replica | undefined,
@@ -58,8 +58,8 @@ export async function takeSnapshot(
 }
 
 /**
- * A witness only takes over the index, term and membership, and stores no file. A snapshot with state was meant for
- * another replica.
+ * Receives a snapshot on a witness, which adopts only the index, term and membership, and stores no file. Throws if the
+ * snapshot contains data, because it was then meant for another replica.
  */
 async function takeNothing(
   replicaId: ReplicaId,

@@ -31,9 +31,10 @@ export interface SoleMember {
 }
 
 /**
- * Creates the entry for a replica that is not running. Everything in its log counts as committed. The entry is a
- * membership change that removes all other members permanently and raises the lineage by one. `target` is the new
- * address of the replica, "" = unchanged. Rejects with DL_ERR_REJECTED if the replica cannot continue alone.
+ * Creates the log entry that makes a stopped replica the only voter of its shard. Everything in its log counts as
+ * committed. The entry is a membership change that removes all other members permanently and raises the lineage by one.
+ * `target` is the new address of the replica, "" = unchanged. Rejects with DL_ERR_REJECTED if the replica cannot
+ * continue alone.
  */
 export async function soleMember(
   logDb: LogDb,
@@ -69,7 +70,10 @@ function checkSurvivor(membership: Membership, replicaId: number, target: Target
   }
 }
 
-/** Resolves to the forced membership when it is durable. Rejects with DL_ERR_FENCED if the log is not as expected. */
+/**
+ * Makes a stopped replica the only voter of its shard, and resolves to the new membership when it is durable. Rejects
+ * with DL_ERR_FENCED if the log is not as expected.
+ */
 export async function forceSoleMember(
   ports: ReplicaPorts,
   key: ReplicaKey,

@@ -5,19 +5,19 @@
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
-/** A longer gap between two calls of `note` is a stall. */
+/** A gap of more than this many ticks between two calls of `note` counts as a stall. */
 const STALL_TICKS = 2;
 /**
- * Maximum number of ticks that count towards election timeouts between two ticks of the host. A host handles all messages
- * that have arrived in each round of its event loop, so an election timeout always covers a few rounds, however long each
- * one takes.
+ * At most this many ticks of the time between two timer ticks count towards election timeouts. A host handles all
+ * messages that have arrived in each event loop iteration, so an election timeout always covers a few iterations,
+ * however long each iteration takes.
  */
 const ROUND_TICKS = 2;
 
 /**
  * The longest time for which a host may neither send nor answer heartbeats. A busy peer checks its timeouts before it
- * reads the messages of its latest round, so that round adds to the silence. One more tick is left for the network, and
- * for rounds that vary.
+ * reads the messages of its latest event loop iteration, so that iteration adds to the silence. One more tick is left
+ * for the network, and for iterations of varying length.
  */
 export function silenceMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;
@@ -42,7 +42,10 @@ export class StallWatch {
     return this.#lostMs;
   }
 
-  /** Must be called at each tick, and before each turn. Returns true if a stall has just ended. */
+  /**
+   * Records that the process is running. Must be called at each tick, and before each turn of the engine. Returns true
+   * if a stall has just ended.
+   */
   note(nowMs: TimeMs, at: "tick" | "turn"): boolean {
     const stalled = nowMs - this.#aliveMs > STALL_TICKS * this.#tickMs;
     if (stalled) {

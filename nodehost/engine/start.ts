@@ -38,13 +38,15 @@ export interface StartSpec {
   readonly kind: MachineKind;
   /**
    * Creates the state machine; undefined for a witness. Called once, before anything is written. `place` is the
-   * directory of an on-disk machine.
+   * directory of an on-disk state machine.
    */
   readonly make: ((place: MachinePlace) => Promise<Machine>) | undefined;
   /** All initial members at their first start, otherwise empty. */
   readonly initialMembers: ReadonlyMap<ReplicaId, Target>;
   readonly join: boolean;
-  /** Called when the machine's disk was full during an update. The replica must then be restarted after a while. */
+  /**
+   * Called when the state machine's disk was full during an update. The replica must then be restarted after a while.
+   */
   readonly noRoom?: (() => void) | undefined;
   /** Aborting it cancels the start, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
@@ -88,13 +90,14 @@ export function damageText(error: unknown): string {
 
 interface Prepared {
   readonly found: RecoveredReplica;
-  /** The bootstrap record is new: this host had no data of the replica. */
+  /** True if this host had no data of the replica, so that the bootstrap record was just written. */
   readonly isFirst: boolean;
 }
 
 /**
- * Checks the form of the start against the bootstrap record on disk, or writes the record if there is none. A first
- * start that other members must confirm (see identity-check.ts) is durably marked as such before.
+ * Checks the kind of start (initial member, join or restart) against the bootstrap record on disk, or writes the record
+ * if there is none. If other members must confirm a first start (see identity-check.ts), that is durably recorded
+ * before the bootstrap record.
  */
 async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prepared> {
   const key = { shardId: spec.config.shardId, replicaId: spec.config.replicaId };
@@ -281,8 +284,8 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
 }
 
 /**
- * Connects a replica's state machine and log reader to the replica. They are created before it, and call nothing until
- * it exists. One object without closures, because a host has tens of thousands of replicas.
+ * Connects a replica's state machine and log reader to the replica. Both are created before the replica, and call
+ * nothing until it exists. This is one object without closures, because a host has tens of thousands of replicas.
  */
 class ReplicaLink implements RsmSink, ReaderOwner {
   /** Set once, when the replica is created. */
@@ -296,7 +299,10 @@ class ReplicaLink implements RsmSink, ReaderOwner {
     this.#ports = ports;
   }
 
-  /** Snapshots and hashes are requested again and again, so a repeated error is logged only once. */
+  /**
+   * Logs an error that the state machine threw. Snapshots and hashes are requested again and again, so a repeated error
+   * is logged only once.
+   */
   onMachineError(method: string, error: unknown): void {
     const { shardId, replicaId } = this.#config;
     const fields = logFieldsOf(error);

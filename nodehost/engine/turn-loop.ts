@@ -1,6 +1,7 @@
 /**
- * Schedules turns. A turn includes the replicas with new input, with an expired deadline, or woken because a host is in
- * doubt. Without any of these the host runs no turn.
+ * Schedules turns, the engine's batched passes over its replicas (turn.ts). A turn includes the replicas that have new
+ * input, have an expired deadline, or were woken because another host may have failed. Without any such replica the
+ * host runs no turn.
  */
 import type { Env } from "../../shared/env/env.js";
 import type { TimeMs } from "../../shared/types/ids.js";
@@ -23,13 +24,13 @@ export interface TurnLoopParts {
 export class TurnLoop {
   readonly beats: Beats;
   readonly #parts: TurnLoopParts;
-  /** Replicas by their next deadline. Each one is armed again after its turn. */
+  /** The replicas by their next deadline. Each replica is put back into the wheel after it has been processed. */
   readonly #deadlines: DeadlineWheel<Replica>;
   readonly #counts = { ticks: 0, turns: 0, steps: 0 };
   readonly #pace: TurnPace;
   #ready: Replica[] = [];
   #stopped = false;
-  /** A stall has ended since the last tick (stall.ts). */
+  /** True if a stall of this process has ended since the last tick (stall.ts). */
   #stalled = false;
 
   constructor(parts: TurnLoopParts) {
@@ -50,7 +51,7 @@ export class TurnLoop {
     return { ...this.#counts };
   }
 
-  /** Adds the replica to the next turn. */
+  /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   add(replica: Replica): void {
     if (replica.scheduled || this.#stopped) return;
     replica.scheduled = true;
@@ -58,7 +59,7 @@ export class TurnLoop {
     this.#pace.want();
   }
 
-  /** Requests a turn if the host watch has something to do. */
+  /** Schedules a turn if `HostWatch` has messages from other hosts to evaluate, or quiesced replicas to wake. */
   hostsChanged(): void {
     if (this.#parts.hosts.pending && !this.#stopped) this.#pace.want();
   }
@@ -88,7 +89,10 @@ export class TurnLoop {
     this.hostsChanged();
   }
 
-  /** Must follow every activity of a replica. */
+  /**
+   * Updates the replica's deadline and its state in `HostWatch`. Must be called after the replica has handled any
+   * input.
+   */
   #settle(replica: Replica): void {
     this.#parts.hosts.track(replica);
     this.#deadlines.arm(replica);

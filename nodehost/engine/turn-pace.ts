@@ -1,6 +1,7 @@
 /**
- * Decides when a turn begins: normally right after the input that has already arrived. A busy host first waits for an
- * append in progress, because fewer turns with more replicas and larger batches cost less.
+ * Decides when the engine begins its next turn, a batched pass over its replicas (turn.ts). Normally that is right
+ * after the input that has already arrived. A busy host first waits for an append in progress, because fewer turns with
+ * more replicas and larger batches cost less.
  */
 import type { TimerHandle, Timers } from "../../shared/env/env.js";
 
@@ -18,15 +19,16 @@ export interface PaceOptions {
 }
 
 /**
- * The replicas that depend on an append share the next turn with the input that arrives in the meantime. This only pays
- * off while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the
- * next few ticks. A slow disk therefore does not delay work that does not need it.
+ * On a busy host, delays the next turn until the running log append has finished, so that one turn handles both the
+ * replicas that wait for the append and the input that arrives meanwhile. This only pays off while appends are fast. A
+ * turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the next few ticks. A slow disk
+ * therefore does not delay requests that do not need the disk.
  */
 export class TurnPace {
   readonly #options: PaceOptions;
   #next: TimerHandle | undefined;
   #waitTimer: TimerHandle | undefined;
-  /** `WAIT_MAX_MS` passed before the append had finished. */
+  /** True if `WAIT_MAX_MS` passed before the append had finished. */
   #waitedLong = false;
   #hurryTicks = 0;
   /** Number of replicas in the last turn. */
@@ -64,7 +66,10 @@ export class TurnPace {
     if (this.#waitTimer !== undefined) this.begin();
   }
 
-  /** `stalled`: rounds of the event loop take several ticks. A wait would delay heartbeats by a whole such round. */
+  /**
+   * Called on the host's tick. `stalled` is true if event loop iterations take several ticks. Turns then do not wait
+   * for appends, because a wait would delay heartbeats by a whole iteration.
+   */
   tick(stalled = false): void {
     if (stalled) this.#hurryTicks = HURRY_TICKS;
     else if (this.#hurryTicks > 0) this.#hurryTicks -= 1;

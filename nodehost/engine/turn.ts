@@ -1,6 +1,7 @@
 /**
- * One turn of the host: all ready replicas go through the same phases together, so that one append and one buffer per
- * peer carry the work of all of them. A turn never waits for the log.
+ * A turn is one pass of the engine over all replicas that have something to do. They go through the same phases
+ * together, so that one log append and one buffer per peer carry the output of all of them. A turn never waits for the
+ * log.
  */
 import { SLOW_RUN_MS, type SlowCalls } from "../../shared/scheduling/slow-calls.js";
 import type { TimeMs } from "../../shared/types/ids.js";
@@ -8,7 +9,10 @@ import type { Transport } from "../transport/port.js";
 import type { WalQueue } from "./common/wal-queue.js";
 import type { Replica } from "./replica.js";
 
-/** The state of this many replicas stays in the processor's caches from their first phase to their last. */
+/**
+ * Replicas are processed in groups of this size, whose state stays in the CPU caches from their first phase to their
+ * last.
+ */
 const GROUP_REPLICAS = 128;
 
 export interface TurnPart extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
@@ -20,11 +24,12 @@ export interface TurnContext {
   readonly now: () => TimeMs;
   readonly wal: Pick<WalQueue, "start" | "writing">;
   readonly transport: Pick<Transport, "flush">;
-  /** Time budget for each replica. */
+  /** Time that each replica may spend applying entries in one turn. */
   readonly applyBudgetMs: number;
   /**
-   * Time budget for all replicas together, plus the time that the other phases took. With a fixed budget, a turn of
-   * thousands of replicas would apply for a few of them, and step all others again and again.
+   * Time that all replicas together may spend applying entries in one turn. The time that the other phases took is
+   * added to it. With a fixed budget, a turn of thousands of replicas would apply entries for only a few, and run the
+   * other phases for all the rest again and again.
    */
   readonly turnBudgetMs: number;
   readonly slowCalls: Pick<SlowCalls, "log">;
@@ -56,12 +61,14 @@ export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnCo
   for (let from = 0; from === 0 || from < ready.length; from += GROUP_REPLICAS) {
     const group = ready.slice(from, from + GROUP_REPLICAS);
     for (const replica of group) replica.scheduled = false;
-    // No message is read during a turn, so its own duration must not count as silence of the peers.
+    // Pass the start time of the turn: no message is read during a turn, so its duration must not count as silence of
+    // the peers.
     for (const replica of group) replica.step(startMs);
     for (const replica of group) replica.emit();
     context.transport.flush();
     if (from + GROUP_REPLICAS >= ready.length) {
-      // An earlier append would make the later groups wait for a second one.
+      // Start the append only with the last group. An earlier append would make the later groups wait for a second
+      // append.
       context.wal.start();
     }
 
@@ -81,7 +88,10 @@ export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnCo
   return skipped.length === 0 ? unfinished : [...skipped, ...unfinished];
 }
 
-/** Returns the current time. The budget is checked between two updates, so only a slow update exceeds it by far. */
+/**
+ * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time. The budget
+ * is checked between two updates, so only a slow update exceeds it by far.
+ */
 function endOfApply(replica: TurnPart, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
   const { shardId } = replica;
   const endMs = now();

@@ -1,10 +1,10 @@
 /**
  * Measures how long committed entries of one replica wait until its state machine has applied them. One entry is timed
- * at a time, so a busy replica reads the clock twice per turn at most.
+ * at a time, so a busy replica reads the clock at most twice per pass of the engine.
  */
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 
-/** An entry that waits this long is late. */
+/** A committed entry counts as late if it waits this long until it is applied. */
 export const LATE_MS = 100;
 /** Weight of the newest entry in the moving average. */
 const NEWEST = 0.25;
@@ -31,13 +31,18 @@ export class ApplyDelay {
     return this.#index !== 0;
   }
 
-  /** Times the entry at `index`, which was just given to the state machine. Requires that none is being timed. */
+  /**
+   * Starts timing the entry at `index`, which was just given to the state machine. Requires that `isTiming` is false.
+   */
   begin(index: Index, nowMs: TimeMs): void {
     this.#index = index;
     this.#sinceMs = nowMs;
   }
 
-  /** A snapshot has held up the state machine from `fromMs` to `toMs`. That time is not the machine's fault. */
+  /**
+   * Excludes the time from `fromMs` to `toMs` from the measured delay, because a snapshot blocked the state machine
+   * then.
+   */
   excuse(fromMs: TimeMs, toMs: TimeMs): void {
     this.#sinceMs += toMs - Math.max(fromMs, this.#sinceMs);
   }
@@ -58,7 +63,7 @@ export class ApplyDelay {
     this.lastLateMs = nowMs;
   }
 
-  /** The recent average, or the wait of the timed entry if that is longer already. */
+  /** The recent average delay of entries, or the wait of the entry being timed if that is already longer. */
   delayMs(nowMs: TimeMs): number {
     return Math.max(this.#meanMs, this.#index === 0 ? 0 : nowMs - this.#sinceMs);
   }

@@ -1,6 +1,6 @@
 /**
- * Applies committed entries to the state machine: within a time budget per turn, and not while an asynchronous update
- * is in progress. Logs a warning if an update takes very long.
+ * Applies committed entries to the state machine: within a time budget per call of `run`, and not while an asynchronous
+ * update is in progress. Logs a warning if an update takes very long.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -13,9 +13,9 @@ export interface ApplyOwner {
   readonly replicaId: ReplicaId;
   /** Some entries may have been applied. */
   onApplied(): void;
-  /** There may be more to apply. */
+  /** Called when an asynchronous update or snapshot has ended, so that more entries may be ready to apply. */
   onMoreToApply(): void;
-  /** Entries have waited for a snapshot since `fromMs`. */
+  /** Called when a snapshot that has blocked the applying of entries since `fromMs` has ended. */
   onSnapshotWait(fromMs: TimeMs): void;
   onFailed(error: unknown): void;
 }

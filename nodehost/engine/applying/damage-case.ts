@@ -1,20 +1,24 @@
 /**
- * Decides whether a replica with a damaged state machine yields to the other voters, or keeps serving.
+ * Decides whether a replica with a damaged state machine stops serving calls and leaves them to the other voters (it
+ * *yields*), or keeps serving.
  *
  * Invariants:
- * - A replica yields only on recent evidence of a voter that can take its place. A damaged replica answers no progress
- *   query, so a voter that answers is healthy.
- * - Such a voter must keep up. One that is behind may need a snapshot, which only this replica could send.
+ * - A replica yields only if a voter that can take over has recently answered its progress query. A damaged replica
+ *   answers no such query, so a voter that answers is healthy.
+ * - That voter must keep up with the log. A lagging voter may need a snapshot, which only this replica could send.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { Damage } from "../../rsm/index.js";
 import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
 
-/** All times are on a clock that excludes stalls of this process. */
+/** Tracks the healthy voters on behalf of one damaged replica. All times exclude stalls of this process. */
 export class DamageCase {
   readonly #openedMs: TimeMs;
   readonly #sound = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
-  /** What this replica had applied at the last two polls. A follower is always a little behind its leader. */
+  /**
+   * This replica's applied index at the last two polls. Other voters are compared with the older value, because a
+   * follower is always a little behind its leader.
+   */
   #applied: Index;
   #appliedBefore: Index;
 
@@ -36,7 +40,7 @@ export class DamageCase {
     else if (nowMs - this.#openedMs > ANSWER_LIFE_MS) damage.verdict = "servesOn";
   }
 
-  /** The healthy voters. If some of them are willing to lead, only those. */
+  /** Returns the healthy voters that are willing to lead, or all healthy voters if none is willing. */
   successors(): ReplicaId[] {
     const sound = [...this.#sound];
     const willing = sound.filter(([, { mayLead }]) => mayLead);

@@ -3,9 +3,10 @@
  * voters. `ApplyTrouble` describes the results. damage-case.ts handles damaged state machines.
  *
  * Invariants:
- * - A replica is stalled or slow only on the evidence of a voter that does better. If all replicas hang at one entry,
- *   or are equally slow, none is to blame.
- * - Batch boundaries differ between replicas, so a voter counts as ahead only when it has applied the whole batch.
+ * - A replica is stalled or slow only on the evidence of a voter that applies entries faster. If all replicas hang at
+ *   one entry, or are equally slow, no replica is to blame.
+ * - Batch boundaries differ between replicas, so a voter counts as ahead only when it has applied the whole batch that
+ *   this replica is working on.
  * - The time of a stall counts from the moment at which another voter was known to be ahead. A long command ends at
  *   different moments on the replicas, and that alone is not a stall.
  */
@@ -25,27 +26,32 @@ const STUCK_MS = 5_000;
  * half that factor.
  */
 const SLOW_FACTOR = 4;
-/** A slow replica counts as recovered after this time without a late entry, because an idle one gives no evidence. */
+/**
+ * A slow replica counts as recovered after this time without a late entry, because an idle replica gives no evidence.
+ */
 const SLOW_FORGET_MS = 10_000;
 export const ANSWER_LIFE_MS = 3_000;
 
-/** What another voter said about itself. */
+/** Another voter's answer to a query about its progress in applying entries. */
 export interface VoterProgress {
   readonly applied: Index;
   readonly delayMs: number;
   readonly mayLead: boolean;
 }
 
-/** The state of the replica at one moment. */
+/** Measurements of how well the replica applies its committed entries, taken at one moment. */
 export interface Symptoms {
   readonly applied: Index;
-  /** The last entry of the update in flight; without one, the next entry. */
+  /** Index of the last entry in the running `update` call or, if none is running, of the next entry to apply. */
   readonly lastIndex: Index;
-  /** Committed entries wait, and not because of a full disk. */
+  /** True if committed entries are waiting to be applied, and a full disk is not the reason. */
   readonly isBehind: boolean;
   readonly isSnapshotting: boolean;
   readonly isLeader: boolean;
-  /** Proposals wait in front of this replica's log. That keeps its delay short, however slow it is. */
+  /**
+   * True if proposals are being delayed before they enter this replica's log. That keeps `delayMs` short, however slow
+   * the state machine is.
+   */
   readonly isHoldingBack: boolean;
   readonly delayMs: number;
   readonly isOftenLate: boolean;
@@ -53,7 +59,7 @@ export interface Symptoms {
   readonly sinceLateMs: number;
 }
 
-/** All times are on a clock that excludes stalls of this process. */
+/** Classifies one replica as stalled, stuck, slow or healthy. All times exclude stalls of this process. */
 export class Diagnosis {
   kind: ApplyTrouble["kind"] | undefined;
   /** True if the other voters must be asked for their progress. */
@@ -87,7 +93,10 @@ export class Diagnosis {
     this.needsEvidence = stands || this.#isSlow || symptoms.isOftenLate;
   }
 
-  /** The voters that would serve clients better than this replica. If some of them are willing to lead, only those. */
+  /**
+   * Returns the voters that would serve clients better than this replica and are willing to lead. If this replica is
+   * stalled and none of the better voters is willing, returns all of them.
+   */
   successors({ lastIndex, delayMs }: Symptoms): ReplicaId[] {
     const isBetter = (voter: VoterProgress): boolean =>
       this.kind === "slow" ? SLOW_FACTOR * voter.delayMs <= delayMs : voter.applied >= lastIndex;
@@ -96,7 +105,10 @@ export class Diagnosis {
     return (willing.length > 0 || this.kind !== "stalled" ? willing : better).map(([id]) => id);
   }
 
-  /** The delay of a follower that keeps no caller waiting only counts when it is as long as a stall. */
+  /**
+   * True if the replica often applies late and another voter is much faster. A follower that keeps no caller waiting
+   * counts as slow only once its delay reaches `STALLED_MS`.
+   */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: Symptoms): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;
     return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= delayMs && (voter.mayLead || !isLeader));

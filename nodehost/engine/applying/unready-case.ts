@@ -1,9 +1,9 @@
 /**
  * Tracks the voters that should lead instead of a replica that is not ready: its data is not checked yet after a crash,
- * or its host still starts other replicas, so that no client can reach it.
+ * or its host is still starting other replicas, so that no client can reach it.
  *
- * Invariant: the replica avoids the leadership only on recent evidence of such a voter. After a crash of all hosts
- * there is none, and the election is not delayed.
+ * Invariant: the replica avoids the leadership only while a voter that is ready has recently answered. After a crash of
+ * all hosts there is no such voter, so the election is not delayed.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
@@ -11,7 +11,10 @@ import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
 export class UnreadyCase {
   /** The voters that are willing to lead, with the time of their last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();
-  /** What this replica had applied at the last two polls. A follower is always a little behind its leader. */
+  /**
+   * This replica's applied index at the last two polls. Other voters are compared with the older value, because a
+   * follower is always a little behind its leader.
+   */
   #applied: Index;
   #appliedBefore: Index;
 
@@ -20,7 +23,7 @@ export class UnreadyCase {
     this.#appliedBefore = applied;
   }
 
-  /** A voter that is not ready itself does not want to lead. */
+  /** Records a voter's answer to a progress query. A voter that is not ready itself answers with `mayLead` false. */
   onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
     if (mayLead && applied >= this.#appliedBefore) this.#willing.set(from, nowMs);
     else this.#willing.delete(from);

@@ -8,12 +8,17 @@
  */
 import type { Accepts, RefusalCause } from "../../../shared/types/capacity.js";
 
-/** Objects can tell deletions from other writes, also on a full disk. All other entries count as "others". */
+/**
+ * Who makes a write. "objects" are replicated objects, which can tell deletions from other writes even on a full disk.
+ * All other entries count as "others".
+ */
 export type Writer = "objects" | "others";
 
 /**
- * "atOnce": the leader looks for a voter with free capacity whenever it has work, and no replica takes a leadership.
- * "paced": the same, but only after a write was refused, and with pauses during which deletions can be committed.
+ * Whether a leader that is short of disk space transfers its leadership:
+ * - "atOnce": it looks for a voter with free space whenever it has something to write, and a replica with this shortage
+ *   accepts no leadership transfer.
+ * - "paced": the same, but only after a write was refused, and with pauses during which deletions can be committed.
  */
 export type Handover = "never" | "atOnce" | "paced";
 
@@ -48,15 +53,15 @@ export const SHORTAGES = {
   onReserve:        row(["disk",   "deletions", "all",       "paced",  true]),
   // The replica fills the log, because the disk has no space for its snapshot.
   snapshotRefused:  row(["disk",   "deletions", "nothing",   "atOnce", true]),
-  // The log is long although little of it is needed: compaction does not keep up.
+  // The log is long although few of its entries are still needed: compaction does not keep up.
   logCrowded:       row(["log",    "nothing",   "nothing",   "never",  true]),
-  // The state machine, or the snapshot that it needs, has no space.
+  // The disk has no space for the state machine's data, or for the snapshot that the replica needs.
   stateStuck:       row(["disk",   "nothing",   "nothing",   "atOnce", true]),
 } as const;
 
 export type Shortage = keyof typeof SHORTAGES;
 
-/** `shortage` is the row that decides. */
+/** Which writes are accepted. `shortage` names the row of `SHORTAGES` that restricts them. */
 type Verdict = { readonly accepts: "all" } | { readonly accepts: "deletions" | "nothing"; readonly shortage: Shortage };
 
 export type Answer = Verdict & Pick<Row, "handover" | "takesEntries">;
@@ -64,7 +69,10 @@ export type Answer = Verdict & Pick<Row, "handover" | "takesEntries">;
 const ACCEPTS_ALL: Answer = { accepts: "all", handover: "never", takesEntries: true };
 const ORDER = Object.keys(SHORTAGES) as Shortage[];
 
-/** `hasRefused`: the replica has refused a write of objects since its disk is full. */
+/**
+ * Combines the rows of `SHORTAGES` that apply to a replica into one decision. `hasRefused` is true if the replica has
+ * refused an object write since its disk became full.
+ */
 export function answerOf(shortages: readonly Shortage[], writer: Writer, hasRefused: boolean): Answer {
   if (shortages.length === 0) return ACCEPTS_ALL;
   const present = ORDER.filter((shortage) => shortages.includes(shortage));

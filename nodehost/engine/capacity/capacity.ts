@@ -1,8 +1,9 @@
 /**
- * The only place that decides whether a replica may write. It collects the replica's shortages from the monitors, looks
- * them up in the table (answer.ts), and acts on the answer: errors for callers, handovers, and dropped entries.
+ * Decides whether a replica may write; no other code does. It collects the replica's shortages of disk, log and memory
+ * from the monitors, looks them up in the table in answer.ts, and acts on the result: it returns errors to callers,
+ * transfers leaderships, and drops incoming entries.
  *
- * Invariant: the answer decides only what is proposed. Replicas with different disks and heaps apply the same entries.
+ * Invariant: the result affects only what is proposed. Replicas with different disks and heaps apply the same entries.
  */
 import { assert, defined } from "../../../shared/assert.js";
 import type { Counter, Gauge } from "../../../shared/env/env.js";
@@ -29,11 +30,14 @@ import type { CapacityParts, HostedReplica } from "./ports.js";
 import { WriteBudget } from "./write-budget.js";
 
 /**
- * Election timeouts between two paced handovers. A leader takes no entry during an attempt, so without a pause nothing
- * could be deleted when all disks are full.
+ * Election timeouts between two attempts to transfer the leadership of a shard that accepts only deletions. A leader
+ * accepts no entry during an attempt, so without a pause nothing could be deleted when all disks are full.
  */
 const HANDOVER_PAUSE = 5;
-/** The first entry of a leader's term is always accepted, because nothing can be committed or read without it. */
+/**
+ * A message that begins a leader's term is accepted even on a full disk if its entries are at most this large, because
+ * nothing can be committed or read without the first entry of the term.
+ */
 const FIRST_ENTRY_BYTES_MAX = 4096;
 
 export class Capacity {
@@ -47,7 +51,10 @@ export class Capacity {
   readonly #held: Counter;
   #wasDiskFull = false;
   #reserve: ReserveState = "whole";
-  /** The replicas that have refused an object write since the disk became full, and the time of their next handover. */
+  /**
+   * The replicas that have refused an object write since the disk became full, each with the earliest time for its next
+   * attempt to transfer its leadership.
+   */
   readonly #refusing = new Map<HostedReplica, TimeMs>();
   /** The last "only deletions" error. It is reused, because every waiting task asks for it repeatedly. */
   #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
@@ -70,7 +77,7 @@ export class Capacity {
     this.#held = env.metrics.counter("drumline_writes_held_total", "Writes that hit the limit on bytes in flight");
   }
 
-  /** The log refuses proposals, because its disk is full. */
+  /** True while the log refuses proposals because its disk is full. */
   get isLogFull(): boolean {
     return this.#parts.wal.room !== "ample";
   }
@@ -103,7 +110,7 @@ export class Capacity {
     return answerOf(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
-  /** The capacity interface for the objects of a running replica. */
+  /** Returns the interface through which the objects of a running replica ask whether they may write. */
   of(shardId: ShardId): ShardCapacity {
     const replica = defined(this.#parts.replicas.get(shardId), `the replica of shard ${shardId}`);
     return {
@@ -115,7 +122,7 @@ export class Capacity {
     };
   }
 
-  /** For reports. Undefined if the replica accepts all writes. */
+  /** Describes which writes the replica refuses and why, for reports. Undefined if it accepts all writes. */
   refusalOf(replica: HostedReplica): WriteRefusal | undefined {
     const answer = this.answerOf(replica);
     if (answer.accepts === "all") return undefined;
@@ -144,7 +151,10 @@ export class Capacity {
     return passes ? undefined : this.#refuse(replica, answer);
   }
 
-  /** Counts a request as in flight, or returns false if it must wait. Objects have already checked `hasRoom`. */
+  /**
+   * Counts a request against the host's budget for writes in flight, or returns false if the request must wait. Object
+   * writes never wait here, because they have called `hasRoom` before.
+   */
   reserve(replica: HostedReplica, request: RequestState, bytes: number): boolean {
     if (machineOf(replica)[ONLY_DELETES] === undefined) {
       this.writes.requeue(replica);
@@ -162,8 +172,8 @@ export class Capacity {
   }
 
   /**
-   * Returns the error for a write that the answer does not accept. A leader also looks for a voter with free space to hand
-   * over to.
+   * Returns the error for a write that `answer` does not accept. If the disk is the cause, a leader also starts to
+   * transfer its leadership to a voter with free space.
    */
   #refuse(replica: HostedReplica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;
@@ -179,7 +189,10 @@ export class Capacity {
     return this.#onlyDeletionsError(replica);
   }
 
-  /** Drops the messages whose entries cannot be accepted. Their leaders treat them as lost, and send them again. */
+  /**
+   * Filters out the incoming messages whose entries this host has no space for. Their leaders treat them as lost, and
+   * send them again.
+   */
   admit(messages: readonly WireMessage[]): readonly WireMessage[] {
     const { wal, replicas } = this.#parts;
     if (wal.room === "ample" && !this.#log.isShort) return messages;
@@ -189,7 +202,7 @@ export class Capacity {
     });
   }
 
-  /** Runs for every proposal, so it allocates nothing while there is no shortage. */
+  /** Lists the replica's current shortages. Runs for every proposal, so it allocates nothing while there is none. */
   #shortagesOf(replica: HostedReplica): readonly Shortage[] {
     let shortages = this.#log.shortagesOf(replica);
     const { room } = this.#parts.wal;
@@ -255,7 +268,7 @@ function addsData(replica: HostedReplica, commands: readonly Uint8Array[]): bool
   return commands.some((command) => machine[ONLY_DELETES]?.(command) === false);
 }
 
-/** True if the message contains more than the first entry of a term. */
+/** True if the message carries log entries, unless it only begins a leader's term (see `FIRST_ENTRY_BYTES_MAX`). */
 function bringsEntries(message: WireMessage): boolean {
   if (message.type !== MessageType.Replicate) return false;
   const [first] = message.blocks;

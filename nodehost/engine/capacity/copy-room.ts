@@ -2,8 +2,8 @@
  * Keeps snapshot transfers to new replicas from filling the disk. The masters plan with estimates, and hosts may share
  * a disk, so the receiver checks again with every chunk.
  *
- * Invariant: only a replica that has acknowledged nothing is abandoned. It cannot have been promoted, so no quorum
- * needs it.
+ * Invariant: a replica whose snapshot does not fit is abandoned only if it has acknowledged nothing. It then cannot
+ * have been promoted, so no quorum needs it.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -11,7 +11,8 @@ import { bytesText } from "../../../shared/text/size-text.js";
 import type { HostedReplica } from "./ports.js";
 
 /**
- * Free space that a transfer must leave for the log and for clients. A smaller snapshot only has to leave its own size.
+ * Free disk space that a snapshot transfer must leave for the log and for clients. For a snapshot smaller than this,
+ * the margin is the size of the snapshot.
  */
 const MARGIN_BYTES = 4 * 1024 * 1024;
 
@@ -37,7 +38,10 @@ export class CopyRoom {
     }
   }
 
-  /** Yields the same chunks, or throws DL_ERR_DISK_FULL before one that does not fit. `sizeBytes` is 0 if unknown. */
+  /**
+   * Passes on the chunks of an incoming snapshot, and throws DL_ERR_DISK_FULL as soon as the rest will not fit on the
+   * disk. `sizeBytes` is the size of the snapshot, or 0 if unknown.
+   */
   async *checked(
     replica: HostedReplica,
     sizeBytes: number,

@@ -1,11 +1,12 @@
 /**
- * Keeps the shards of a host from exhausting a heap. It measures the heap of this process, and tells the hosts of the
- * other members while it is full, because every replica has to store what a shard accepts. Needs no master.
+ * Keeps the shards of a host from exhausting a heap. It measures the heap of this process, and while the heap is full,
+ * it notifies the hosts of the other members, because every replica has to store what a shard accepts. Needs no master.
  *
  * Invariants:
- * - A heap counts as full only if it is measured as full after a garbage collection. Estimates decide when to collect, and
- *   keep reports current.
- * - Decoded objects use only heap that nothing else needs. They never make a heap count as full, not even in reports.
+ * - A heap counts as full only if it is measured as full after a garbage collection. Estimates decide when to collect,
+ *   and keep reports current.
+ * - The caches of decoded objects use only heap that nothing else needs. They never make a heap count as full, not even
+ *   in reports.
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
  * - No member is stopped or delayed. Only new writes, and new replicas that have no vote yet, are refused.
  */
@@ -31,16 +32,19 @@ export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapD
 
 const POLL_MS = 100;
 /**
- * Time between two requested collections, for each MiB that is live. V8 aborts a process that spends most of its time
- * collecting.
+ * The minimum time between two garbage collections that this monitor requests, per MiB of live heap. V8 aborts a
+ * process that spends most of its time collecting.
  */
 const PAUSE_MS_PER_MIB = 5;
-/** While nothing is known to have changed, a full heap is measured after this many pauses. */
+/**
+ * While the heap is full and no change is known, a garbage collection is requested only after this many times the
+ * minimum pause (`PAUSE_MS_PER_MIB`).
+ */
 const IDLE_PAUSES = 20;
 const TELL_MS = 1_000;
 /**
- * For this long after its last pulse, a peer still counts as full. That covers its restart, but a dead peer does not
- * block writes.
+ * A peer's heap still counts as full for this long after the peer last said so. That covers a restart of the peer, but
+ * keeps a dead peer from blocking writes.
  */
 const PEER_FULL_MS = 15_000;
 /** A new replica is abandoned only if the heap has grown by this share of its limit since the replica started. */
@@ -53,21 +57,24 @@ const WARNING_GAP = 0.05;
  */
 const DENSITY = { assumed: 2, max: 16 };
 /**
- * Decoded objects may fill the heap up to the fraction `upTo`. While the heap is not full, they may always use the
- * fraction `least`.
+ * Limits for the caches of decoded objects, as fractions of the heap limit. The caches may fill the heap up to `upTo`.
+ * While the heap is not full, they may always use `least`.
  */
 const DECODED = { upTo: 0.6, least: 1 / 32 };
 
 /**
- * Writes in flight may use the fraction `share` of the free heap below the full threshold, and at least the fraction
- * `least` of the whole heap. The rest is for the entries of other leaders, and for values that need more heap than
- * their encoded size. Once the estimated use reaches `heldFrom`, all writes wait for the next collection.
+ * Limits for writes in flight. They may use the fraction `share` of the free heap below the full threshold, and at
+ * least the fraction `least` of the whole heap. The remainder is for the entries of leaders on other hosts, and for
+ * values that need more heap than their encoded size. Once the estimated heap use reaches the fraction `heldFrom`, all
+ * writes wait for the next garbage collection.
  */
 const UNDER_WAY = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
-/** The limit that a host is near. */
+/** The limit that a host is close to: V8's heap limit, or the memory limit of the process. */
 type Limit = "heap" | "memory";
-/** A peer does not say which of its limits it has reached. */
+/**
+ * The advice in error messages for each limit. `either` is for peers, which do not say which limit they have reached.
+ */
 const RAISE = {
   heap: "raise --max-old-space-size",
   memory: "give the process more memory",
@@ -84,50 +91,53 @@ interface NewReplica {
 /** The heap use of this host's replicas. */
 interface Data {
   readonly bytes: number;
-  /** The part that Drumline's own state machines use. */
+  /** The part of `bytes` that Drumline's built-in state machines use. */
   readonly ownBytes: number;
-  /** The part of `ownBytes` that is gaps in V8's pages. */
+  /** The part of `ownBytes` that is fragmentation: unused gaps in V8's heap pages. */
   readonly gapBytes: number;
   /** Memory outside of the heap, which `bytes` does not include. */
   readonly outsideBytes: number;
-  /** Entries for Drumline's own state machines that are not applied yet. */
+  /** Size of the entries that Drumline's built-in state machines have yet to apply. */
   readonly comingBytes: number;
 }
 
 /** A host whose heap or memory is full. */
 export interface FullHost {
-  /** A peer does not say which of its limits it has reached, and counts as "heap". */
+  /** The limit that was reached. Always "heap" for a peer, because peers do not say which limit they have reached. */
   readonly limit: Limit;
-  /** Empty for this host. */
+  /** Id of the full host; empty if it is this host. */
   readonly peerId: HostId;
-  /** The error is shared, because waiting tasks ask for it repeatedly. */
+  /** The error for refused writes. One instance is reused, because waiting tasks ask for it repeatedly. */
   readonly error: OpError;
 }
 
 type HeapMonitorParts = Pick<CapacityParts, "env" | "transport" | "replicas" | "giveUp">;
 
 export class HeapMonitor {
-  /** 0 if the heap is not known, as on simulated time. */
+  /** V8's heap limit; 0 if the heap is not known, as in a simulation. */
   readonly limitBytes: number;
   readonly #parts: HeapMonitorParts;
   readonly #heap: Heap | undefined;
   readonly #gauges: Readonly<Record<"ratio" | "full", Gauge>> | undefined;
-  /** The heap before any replica ran. */
+  /** Heap use before any replica ran. */
   readonly #baseBytes: number;
   readonly #memory: ProcessMemory;
   readonly #caches = new Set<DecodedCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
-  /** By host id, and by address. */
+  /** The peers that have reported a full heap, keyed by both host id and address. */
   readonly #fullPeers = new Map<Target, FullHost & { readonly untilMs: TimeMs }>();
   #collections: TimerHandle | undefined;
-  /** The last measurement, with the gaps in pages and without decoded objects. */
+  /** Live heap at the last garbage collection, including fragmentation and excluding the caches of decoded objects. */
   #liveBytes: number;
   #dataBytes = 0;
-  /** Each custom state machine's share of that measurement, and their heap use per snapshot byte. */
+  /**
+   * The heap bytes attributed to each custom state machine at the last garbage collection. `#density` is the heap use
+   * of these state machines per byte of their snapshots.
+   */
   readonly #opaqueBytes = new WeakMap<HostedReplica, number>();
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Set while this host is full. */
+  /** Set while this host's heap or memory is full. */
   #full: FullHost | undefined;
   readonly #isFull: Record<Limit, boolean> = { heap: false, memory: false };
   readonly #hasWarned: Record<Limit, boolean> = { heap: false, memory: false };
@@ -172,7 +182,10 @@ export class HeapMonitor {
 
   // Writes.
 
-  /** Returns any member with data whose heap is full. Undefined for a state machine that cannot tell what its commands do. */
+  /**
+   * Returns a host with a full heap that stores this shard's data, if there is one. Always undefined for a state
+   * machine that does not report its memory use, because it cannot tell what its commands do.
+   */
   fullOf(replica: HostedReplica): FullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
     if (userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
@@ -185,7 +198,10 @@ export class HeapMonitor {
     return undefined;
   }
 
-  /** The budget of write-budget.ts. 0 while the heap seems to be full, until a collection has measured it. */
+  /**
+   * The maximum size of the writes in flight on this host (write-budget.ts). It is 0 while the heap seems to be full,
+   * until a garbage collection has measured it.
+   */
   get writeBytesMax(): number {
     return this.#writeBytesMax;
   }
@@ -195,7 +211,10 @@ export class HeapMonitor {
     return this.#isSpokenFor;
   }
 
-  /** Large writes can fill the heap between two ticks. */
+  /**
+   * Records finished writes. Once they add up to the write budget, checks the heap immediately, because large writes
+   * can fill it between two ticks.
+   */
   onWritten(bytes: number): void {
     this.#writtenBytes += bytes;
     if (this.#writtenBytes >= this.#writeBytesMax) this.#review(this.#parts.env.now(), true);
@@ -230,7 +249,10 @@ export class HeapMonitor {
     this.#newReplicas.set(shardId, { replicaId, liveBytesBefore, start: new AbortController() });
   }
 
-  /** Aborts with DL_ERR_HEAP_FULL if this start is that of an expected replica, and its snapshot does not fit. */
+  /**
+   * For a replica announced with `expect`, returns a signal that aborts its start with DL_ERR_HEAP_FULL if its snapshot
+   * does not fit into the heap. Undefined for any other replica.
+   */
   signalOf(shardId: ShardId, replicaId: ReplicaId): AbortSignal | undefined {
     const expected = this.#newReplicas.get(shardId);
     return expected?.replicaId === replicaId ? expected.start.signal : undefined;
@@ -241,11 +263,15 @@ export class HeapMonitor {
     this.#newReplicas.delete(shardId);
   }
 
-  /** Returns true if a replica was abandoned. The heap is then emptier than its measurement says. */
+  /**
+   * Abandons the newest new replica whose data does not fit into the heap, and returns true if there was one. The heap
+   * is then emptier than its measurement says.
+   */
   #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
     return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
-      // A restore may fill the heap as far as it was filled when the backup was made.
+      // A replica that is still starting may be restoring a backup, and is abandoned only if the heap is exhausted: a
+      // restore may fill the heap as far as it was filled when the backup was made.
       if (!isExhausted && (!isFull || replica === undefined)) return false;
       return this.#liveBytes - liveBytesBefore >= GROWTH_SHARE * this.limitBytes;
     });
@@ -270,7 +296,10 @@ export class HeapMonitor {
     return false;
   }
 
-  /** A replica that has applied its own addition has the data, and may be promoted at any time. */
+  /**
+   * Stops treating replicas as new once they have applied their own addition. Such a replica has the data and may be
+   * promoted at any time, so it must not be abandoned.
+   */
   #forgetMembers(): void {
     for (const shardId of this.#newReplicas.keys()) {
       const replica = this.#parts.replicas.get(shardId);
@@ -282,7 +311,7 @@ export class HeapMonitor {
 
   // Measurements.
 
-  /** For reports; empty if the heap is not known. */
+  /** Returns the heap figures for the reports to the masters; empty if the heap is not known. */
   use(): HeapUse {
     if (this.#heap === undefined) return {};
     const data = this.#sum();
@@ -306,7 +335,7 @@ export class HeapMonitor {
     this.#polledMs = nowMs;
     for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
     if (this.#full !== undefined) this.#wasFullMs = nowMs;
-    // Pulses may be lost, so the news that the heap is no longer full is repeated, too.
+    // Notifications to peers may be lost, so keep repeating them for a while after the heap has stopped being full.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
     this.#review(nowMs, this.#writtenBytes > 0);
@@ -330,7 +359,8 @@ export class HeapMonitor {
     const isOvertaken = isDoubtful && !isFull && liveBytes >= UNDER_WAY.heldFrom * this.limitBytes;
     this.#writeBytesMax = isOvertaken && this.#heap?.collect !== undefined ? 0 : this.#budgetAt(liveBytes);
     this.#writtenBytes = 0;
-    // Each host may lag on the shards that the others lead, so no host's heap reflects all accepted writes yet.
+    // Count the unapplied entries too. Each host may lag on the shards that other hosts lead, so no host's heap
+    // reflects all accepted writes yet.
     const { comingBytes } = data;
     this.#isSpokenFor =
       comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_SHARES.full * this.limitBytes;
@@ -345,7 +375,8 @@ export class HeapMonitor {
     this.#forgetMembers();
     this.#shareOut(usedBytes - cacheBytes);
     const data = this.#sum();
-    // Values of different sizes fill each other's gaps, so the size of V8's pages caps the estimate of the gaps.
+    // Values of different sizes fill each other's gaps, so the estimated fragmentation may be too high. Cap it at the
+    // total size of V8's heap pages.
     const takenBytes = Math.max(usedBytes, Math.min(usedBytes + data.gapBytes, this.#pageBytes()));
     this.#liveBytes = Math.max(takenBytes - cacheBytes, Math.min(takenBytes, this.#baseBytes + data.ownBytes));
     this.#dataBytes = data.bytes;
@@ -405,7 +436,7 @@ export class HeapMonitor {
     return liveBytes >= HEAP_SHARES.full * this.limitBytes && ownBytes >= HEAP_SHARES.data * this.limitBytes;
   }
 
-  /** The last measurement, adjusted by how much the shards' data has grown or shrunk since. */
+  /** Estimates the live heap: the last measurement, adjusted by how much the shards' data has grown or shrunk since. */
   #estimate(data: Data): number {
     const bytes = this.#liveBytes + data.bytes - this.#dataBytes;
     const usedBytes = this.#heap?.usedBytes?.() ?? bytes;
@@ -431,7 +462,10 @@ export class HeapMonitor {
     }
   }
 
-  /** A snapshot transfer or an import may need the heap that decoded objects occupy before V8 collects again. */
+  /**
+   * Trims the caches of decoded objects, and lowers their limits if the heap is filling up. A snapshot transfer or an
+   * import may need that heap before V8 collects garbage again.
+   */
   #tidyCaches(): void {
     const areLarge = this.#cacheBytes() > DECODED.least * this.limitBytes;
     if (areLarge && this.#pageBytes() > DECODED.upTo * this.limitBytes) this.#limitCaches(this.#estimate(this.#sum()));
@@ -475,7 +509,10 @@ export class HeapMonitor {
     return sum;
   }
 
-  /** Hosts before 0.5 would close the connection on this pulse, so they are not told. */
+  /**
+   * Tells the hosts of all other members whether this host's heap is full. Hosts older than version 0.5 are skipped,
+   * because they would close the connection on this message.
+   */
   #tell(): void {
     const { transport, env } = this.#parts;
     const [liveBytes, limitBytes] = this.#figuresOf(this.#reached ?? "heap");
@@ -497,14 +534,17 @@ export class HeapMonitor {
 }
 
 /**
- * The state machine, if its data is in this heap. A machine with `lost` runs in a worker thread, which has its own
- * heap.
+ * Returns the replica's state machine if its data is in this heap. A state machine with a `lost` property runs in a
+ * worker thread, which has its own heap.
  */
 function userOf({ rsm: { machine, onDisk } }: HostedReplica): HeapUser | undefined {
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }
 
-/** Undefined for a custom state machine in this heap, because it gives no estimate. */
+/**
+ * The heap use that the replica's state machine reports; 0 if its data is not in this heap. Undefined for a custom
+ * state machine in this heap, because it reports nothing.
+ */
 function ownBytesOf(replica: HostedReplica): number | undefined {
   const user = userOf(replica);
   if (user === undefined) return 0;
@@ -512,7 +552,7 @@ function ownBytesOf(replica: HostedReplica): number | undefined {
   return use && use.heapBytes + use.gapBytes;
 }
 
-/** Before the first snapshot, the size of the log. */
+/** The size of the replica's newest snapshot or, before its first snapshot, the size of its log. */
 function snapshotSizeOf({ snapshotter, rsm }: HostedReplica): number {
   return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
 }

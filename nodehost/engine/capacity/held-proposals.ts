@@ -1,7 +1,7 @@
 /**
- * The proposals of one replica that wait before they enter the log, so that a burst is delayed and not rejected. They wait
- * for the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A held proposal has not
- * reached the log, so every failure here has the outcome `rejected`.
+ * Delays ("holds") the proposals of one replica before they enter the log, so that a burst is delayed and not rejected.
+ * They wait for the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A held
+ * proposal has not reached the log, so every failure here has the outcome `rejected`.
  *
  * Invariant: proposals leave in the order of their arrival.
  */
@@ -17,7 +17,7 @@ export type Proposal = Omit<QueuedProposal, "firstSequence">;
 /**
  * Why a proposal must wait:
  * - `memory`: the writes in flight have used up the write budget.
- * - `backlog`: the log is busy with earlier commands. Only this one is overload.
+ * - `backlog`: the log is busy with earlier commands. Only this case counts as overload.
  * - `stall`: the log makes no progress, or the replica is slower than its peers. The masters must then replace the
  *   replica, which they would not do on an overloaded host.
  */
@@ -26,7 +26,10 @@ export type Obstacle = "memory" | "backlog" | "stall";
 /** Submits a proposal, or returns the error or obstacle that prevents it. */
 type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | Obstacle | undefined;
 
-/** The log window keeps the log short, so held proposals may also use the memory that a long log would have been allowed. */
+/**
+ * Maximum size of the proposals that wait because the log is busy. The log is kept short in that case
+ * (common/log-window.ts), so they may also use the memory that a long log would have been allowed.
+ */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
 export class HeldProposals {
@@ -39,7 +42,7 @@ export class HeldProposals {
   #earliestDeadlineMs: TimeMs = Number.POSITIVE_INFINITY;
   /** What the oldest proposal last waited for. */
   #obstacle: Obstacle = "memory";
-  /** One released proposal at a time is timed until its answer. */
+  /** True while a submitted proposal is being timed until its answer. Only one proposal is timed at a time. */
   #isTiming = false;
   readonly #now: () => TimeMs;
 
@@ -53,7 +56,10 @@ export class HeldProposals {
     return this.#held.size;
   }
 
-  /** Returns an error if the proposal cannot be held. `obstacle` is undefined if it only waits for earlier proposals. */
+  /**
+   * Queues a proposal, or returns the error with which it must be rejected instead. `obstacle` is undefined if the
+   * proposal only waits for earlier proposals.
+   */
   add(proposal: Proposal, obstacle: Obstacle | undefined): OpError | undefined {
     const { request, commands } = proposal;
     this.#obstacle = obstacle ?? this.#obstacle;
@@ -69,7 +75,7 @@ export class HeldProposals {
     return undefined;
   }
 
-  /** Submits as many proposals as fit. Returns true if some are still held. */
+  /** Submits waiting proposals in order, until one has to wait again. Returns true if some are still waiting. */
   release(): boolean {
     const nowMs = this.#now();
     if (nowMs >= this.#earliestDeadlineMs) this.#expire(nowMs);

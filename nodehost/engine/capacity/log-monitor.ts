@@ -1,7 +1,7 @@
 /**
- * Limits the disk space of the log: when it has too many segments, the replicas with entries in the oldest one must
- * take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, those
- * above their fair share accept no proposals.
+ * Limits the disk space of the log: when it has too many segments, the replicas with entries in the oldest segment must
+ * take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, the
+ * replicas above their fair share accept no proposals.
  */
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
@@ -13,15 +13,15 @@ import type { HasUse, LogUse } from "../../logdb/types.js";
 import type { Shortage } from "./answer.js";
 import type { HostedReplica } from "./ports.js";
 
-/** Replicas that are asked to compact at a time: enough to have another snapshot job ready when one ends. */
+/** How many replicas compact their logs at a time: enough to have another snapshot job ready when one ends. */
 const CONCURRENT_COMPACTIONS = 2 * LIMITS.snapshotSavesBudget;
 /** Delay after a failed snapshot, doubled after each further failure. */
 const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
-/** If less than this fraction of a long log is needed, compaction does not keep up. */
+/** If less than this fraction of a long log is still needed by any replica, compaction is not keeping up. */
 const NEEDED_PART = 1 / 2;
 
-/** The last snapshot that a replica took to free space has failed. */
+/** The failure of the last snapshot that a replica took to free space in the log. */
 interface Failure {
   readonly error: string;
   readonly isFull: boolean;
@@ -37,10 +37,11 @@ export interface LogMonitorPorts {
 }
 
 /**
- * An idle replica with a few entries in the oldest segment would keep that segment, and with it all later ones,
- * forever. The replicas compact a few at a time; the log store then moves their remaining entries to a new segment. The
- * next replica follows as soon as one has finished: a host with a thousand busy shards fills a segment in a second, and
- * each of them has entries in it.
+ * Asks replicas to compact when the host's log has too many segments. Otherwise an idle replica with a few entries in
+ * the oldest segment would keep that segment, and with it all later segments, forever. The replicas compact a few at a
+ * time, and the log store then moves their remaining entries to a new segment. The next replica starts as soon as
+ * another has finished, because a host with a thousand busy shards fills a segment in a second, and each shard has
+ * entries in it.
  *
  * All proposals of the host are refused only if the log is long although little of it is still needed.
  */
@@ -48,7 +49,7 @@ export class LogMonitor {
   readonly #ports: LogMonitorPorts;
   readonly #relieving = new Set<HostedReplica>();
   readonly #failures = new Map<HostedReplica, Failure>();
-  /** Replicas above their share of the log, and those among them that are far above it. */
+  /** The replicas that use more than their fair share of the log, and those that use far more. */
   #heavy: ReadonlySet<HostedReplica> = new Set();
   #overfull: ReadonlySet<HostedReplica> = new Set();
   #isCrowded = false;
@@ -83,7 +84,7 @@ export class LogMonitor {
     this.#next();
   }
 
-  /** The caller owns the list. */
+  /** Returns the shortages of log space that affect this replica (see answer.ts). The caller may extend the list. */
   shortagesOf(replica: HostedReplica): readonly Shortage[] {
     if (!this.isShort) return NONE;
     const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : NONE;
@@ -127,7 +128,10 @@ export class LogMonitor {
     }
   }
 
-  /** Running replicas above their fair share, if the entries that all replicas need exceed this number of segments. */
+  /**
+   * Returns the running replicas that use more than their fair share of `segments` log segments. Empty if the entries
+   * that all replicas still need fit into that many segments.
+   */
   #above(use: LogUse | undefined, segments: number): ReadonlySet<HostedReplica> {
     const above = new Set<HostedReplica>();
     if (use === undefined) return above;
@@ -195,8 +199,8 @@ export class LogMonitor {
 
 /**
  * Divides the space of a host's log among its replicas by max-min fairness: a replica that needs little space is never
- * held up by others that need much. Returns the highest limit at which all sizes, each capped at that limit, fit into
- * the budget; Infinity if they fit uncapped. Only replicas above the limit have to free space.
+ * limited because of other replicas that need much. Returns the highest limit at which all sizes, each capped at that
+ * limit, fit into the budget; Infinity if they fit uncapped. Only replicas above the limit have to free space.
  */
 export function fairShare(sizes: readonly number[], budget: number): number {
   const ascending = Float64Array.from(sizes).sort();

@@ -13,14 +13,17 @@ const MIB = 1024 * 1024;
 /** A segment takes at most this share of the disk space that is available to the log. */
 const SEGMENT_SHARE = 1 / 16;
 const SEGMENT_BYTES_MIN = MIB;
-/** The segment size to which the log shrinks after a request. */
+/** The segment size to which the log shrinks after a call of `request`. */
 const REQUESTED_BYTES = 8 * MIB;
 /**
  * A log of this many short segments cannot shrink further: one is being written, one is preallocated, and one has just
  * been closed.
  */
 const SEGMENTS_MIN = 3;
-/** After a round, the pause is this many times its duration, so that snapshots do not keep the host busy. */
+/**
+ * After shrinking the log, wait this many times as long as the shrinking took, so that its snapshots do not keep the
+ * host busy.
+ */
 const PAUSE_FACTOR = 2;
 const RETRY_MS = 3_000;
 
@@ -37,8 +40,8 @@ export class LogShrinker {
   #isOnReserve = false;
   #nextMs = 0;
   /**
-   * The log's sequence and available space at the start of the last round. Without a change, the next one would end in
-   * the same way.
+   * The log's durable sequence number and available disk space when shrinking last began. If neither has changed,
+   * another attempt would have the same result.
    */
   #last = { sequence: -1, roomBytes: 0 };
   #lastError = "";
@@ -93,12 +96,13 @@ export class LogShrinker {
     this.#lastError = error;
   }
 
-  /** Takes a snapshot of the replica and drops its entries. Undefined if it does not run. */
+  /** Takes a snapshot of the replica and drops its log entries. Returns undefined if the replica is not running. */
   #relieve(key: ReplicaKey): Promise<void> | undefined {
     const snapshotter = this.#ports.running(key)?.snapshotter;
     snapshotter?.unpin("this host needs the disk space");
     return snapshotter?.relieve(this.#isOnReserve).catch((error: unknown) => {
-      // Another snapshot is being saved, or nothing was applied yet. The next round finds what is left.
+      // Another snapshot is being saved, or nothing was applied yet. The next attempt to shrink the log handles this
+      // replica.
       if (!isOpError(error) || (error.code !== "DL_ERR_SYSTEM_BUSY" && error.code !== "DL_ERR_NO_SNAPSHOT"))
         throw error;
     });

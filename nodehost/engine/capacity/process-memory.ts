@@ -13,7 +13,7 @@ const OUTSIDE_SHARE = 0.1;
 
 export class ProcessMemory {
   readonly limitBytes: number;
-  /** At the last `measure`; 0 if the shards account for too little of it. */
+  /** Memory use of the process at the last `measure`; 0 if the shards' Uint8Arrays account for too little of it. */
   usedBytes = 0;
   readonly #heap: Heap | undefined;
   #peakOutsideBytes = 0;
@@ -27,12 +27,15 @@ export class ProcessMemory {
     return this.usedBytes / this.limitBytes;
   }
 
-  /** `outsideBytes` sums the off-heap bytes of all shards. It is called only if the memory is nearly full. */
+  /**
+   * Updates `usedBytes`. `outsideBytes` sums the off-heap bytes of all shards, and is called only if memory is nearly
+   * full.
+   */
   measure(outsideBytes: () => number): void {
     const residentBytes = this.#heap?.process?.residentBytes() ?? 0;
     const bytes = residentBytes < HEAP_SHARES.nearlyFull * this.limitBytes ? 0 : outsideBytes();
     this.#peakOutsideBytes = bytes === 0 ? 0 : Math.max(this.#peakOutsideBytes, bytes);
-    // The allocator may keep what deletions have freed, and then uses it for the next writes.
+    // Do not count memory that deletions have freed: the allocator may keep it, but reuses it for the next writes.
     const freedBytes = this.#peakOutsideBytes - bytes;
     this.usedBytes = bytes < OUTSIDE_SHARE * this.limitBytes ? 0 : Math.max(0, residentBytes - freedBytes);
   }

@@ -2,20 +2,23 @@
  * Bounds the bytes of the writes in flight on a host: proposed, but not applied yet. They reach the heap before any
  * measurement can refuse them, so without a bound a burst of large writes would crash the process.
  *
- * A replica may have as many bytes in flight as the budget still has free, so the largest users are held back first. Small
- * writes of a replica that has little in flight are accepted until twice the budget is used.
+ * A replica may have as many bytes in flight as the budget still has free, so the largest users have to wait first.
+ * Small writes of a replica that has little in flight are accepted until twice the budget is used.
  */
 import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
 import type { HostedReplica } from "./ports.js";
 
-/** Smaller requests are not counted, which saves a listener for each. `LIMITS.pendingRequestsMax` bounds their number. */
+/**
+ * Smaller requests do not count against the budget, which saves a listener for each. `LIMITS.pendingRequestsMax` bounds
+ * their number.
+ */
 const COUNTED_BYTES_MIN = 4 * 1024;
 
 export interface BudgetSource {
-  /** The host's current budget. 0 holds back all writes. */
+  /** The host's current limit for the size of writes in flight. At 0, all writes must wait. */
   readonly writeBytesMax: number;
-  /** If true, all writes except small ones are held back. */
+  /** True if unapplied entries will use up the remaining heap. All writes except small ones must then wait. */
   readonly isSpokenFor: boolean;
   /** Called when counted writes have ended, and may have made the heap grow. */
   onWritten(bytes: number): void;
@@ -24,7 +27,10 @@ export interface BudgetSource {
 export class WriteBudget {
   readonly #source: BudgetSource;
   readonly #own = new Map<HostedReplica, number>();
-  /** The replica that has waited longest comes first. Each function returns false if nothing waits any more. */
+  /**
+   * The replicas whose writes are waiting, the longest waiting first, each with a function that retries its writes. The
+   * function returns false once none of them is waiting.
+   */
   readonly #waiting = new Map<HostedReplica, () => boolean>();
   #bytes = 0;
 
@@ -40,16 +46,20 @@ export class WriteBudget {
     return this.#bytes;
   }
 
-  /** A write may exceed the budget by its own size, so that no write is permanently too large. */
+  /**
+   * True if the replica may start a write of this size. A write may exceed the budget by its own size, so that no write
+   * is permanently too large.
+   */
   hasRoom(replica: HostedReplica, bytes: number): boolean {
     const { writeBytesMax, isSpokenFor } = this.#source;
-    // A request that has timed out is no longer counted, but its entry may still be applied.
+    // Also consider the unapplied entries in memory: a request that has timed out is no longer counted in `#own`, but
+    // its entry may still be applied.
     const own = Math.max(this.#own.get(replica) ?? 0, replica.raft.memoryBytes);
     if (own + bytes <= SMALL_WRITE_BYTES) return this.#bytes < 2 * writeBytesMax;
     return !isSpokenFor && own < writeBytesMax - this.#bytes;
   }
 
-  /** Counts the bytes until the request ends. */
+  /** Counts the bytes against the budget until the request ends. */
   take(replica: HostedReplica, request: RequestState, bytes: number): void {
     this.requeue(replica);
     if (bytes < COUNTED_BYTES_MIN) return;
@@ -66,7 +76,7 @@ export class WriteBudget {
     this.#waiting.set(replica, resume);
   }
 
-  /** A replica that has written moves behind the others that wait, so that they take turns. */
+  /** Moves a replica that has just written to the end of the waiting replicas, so that they are served round-robin. */
   requeue(replica: HostedReplica): void {
     const resume = this.#waiting.size > 1 ? this.#waiting.get(replica) : undefined;
     if (resume === undefined) return;

@@ -9,11 +9,14 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 
 /** Proposals may take this many times the usual latency before they count as delayed. */
 const TOLERANCE = 1.5;
-/** Each sample moves the usual latency by this factor. It settles at the median, and an election hardly changes it. */
+/**
+ * Each sample moves the usual latency by this factor. It settles at the median, so the slow writes during an election
+ * hardly change it.
+ */
 const STEP = 1.05;
 /** Weight of the newest sample in the recent latency. */
 const WEIGHT = 0.2;
-/** Time for which a latency sample stays valid, and for which the host counts as copying after a chunk. */
+/** How long a latency sample stays valid, and how long after a chunk a snapshot transfer counts as in progress. */
 const RECENT_MS = 1_000;
 /** Keeps the usual latency above 0, where multiplying would never raise it. */
 const USUAL_MS_MIN = 0.5;
@@ -39,7 +42,10 @@ export class ClientDelay {
     this.#usualMs = Math.max(USUAL_MS_MIN, tookMs > usualMs ? usualMs * STEP : usualMs / STEP);
   }
 
-  /** A chunk was copied. Returns by how many milliseconds clients are delayed; 0 on a host without clients. */
+  /**
+   * Records that a snapshot chunk was transferred. Returns by how many milliseconds the recent write latency exceeds
+   * the tolerated latency; 0 on a host without recent writes.
+   */
   copied(): number {
     this.#copiedMs = this.#now();
     if (this.#usualMs === undefined || this.#copiedMs - this.#sampledMs > RECENT_MS) return 0;

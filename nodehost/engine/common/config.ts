@@ -9,7 +9,7 @@ import { isCompression } from "../../rsm/index.js";
 /** The default of `electionTicks`. */
 export const ELECTION_TICKS = 10;
 
-/** With less accurate clocks a lease would be too short to be useful. */
+/** The highest allowed `clockDriftRatio`. With less accurate clocks a read lease would be too short to be useful. */
 const CLOCK_DRIFT_RATIO_MAX = 0.3;
 const FLAGS = [
   "preVote",
@@ -39,12 +39,17 @@ export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
 
 type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
 
-/** False if the user left the setting out, so that snapshots may be scheduled by the size of the log instead. */
+/**
+ * True if the user specified the setting. Otherwise snapshots and compaction may go by the size of the log in bytes.
+ */
 export function isGiven(config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">, name: SnapshotSetting): boolean {
   return config[name] !== SNAPSHOT_DEFAULTS[name] || config.givenDefaults?.includes(name) === true;
 }
 
-/** Turns a configuration that was completed before into input for `completeConfig`. */
+/**
+ * Turns a completed configuration back into input for `completeConfig`, by removing the snapshot settings that the user
+ * did not specify.
+ */
 export function asGiven(full: MaybeFull): ReplicaConfig {
   const { givenDefaults: _, ...config } = full;
   for (const name of SNAPSHOT_SETTINGS) if (!isGiven(full, name)) delete config[name];
@@ -53,7 +58,8 @@ export function asGiven(full: MaybeFull): ReplicaConfig {
 
 /** Fills in defaults and checks every field. DL_ERR_INVALID_CONFIG names the field, its value and the valid values. */
 export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
-  // Masters always send both settings, whether or not an operator specified them.
+  // Masters always send both snapshot settings, so for a managed replica a default value does not show that an operator
+  // specified it.
   const givenDefaults = SNAPSHOT_SETTINGS.filter((name) => !config.managed && config[name] === SNAPSHOT_DEFAULTS[name]);
   const full: FullReplicaConfig = {
     shardId: config.shardId,
@@ -134,7 +140,7 @@ export function completePolicy(name: string, policy: AutoPromote): PromotionPoli
   return { maxLagEntries, rounds, timeoutMs };
 }
 
-/** The policy must not allow a larger lag than a promotion by request. */
+/** Returns an error if the automatic promotion policy allows a larger lag than a manually requested promotion does. */
 export function checkLag(policy: PromotionPolicy, config: FullReplicaConfig): OpError | undefined {
   const { promotionMaxLagEntries: max } = config;
   if (policy.maxLagEntries <= max) return undefined;
@@ -157,8 +163,9 @@ function checkField(name: string, value: unknown, min: number, expected: string)
 }
 
 /**
- * Entries serve as heartbeats for a third of an election timeout (raft/replication.ts). By default a shard quiesces
- * before that ends, so the pulses between hosts replace its heartbeats.
+ * Returns the default idle time after which a shard quiesces. After a write, the leader skips heartbeats for a third of
+ * an election timeout (raft/replication.ts). By default the shard quiesces before that time ends, so that it never has
+ * to send heartbeats: the periodic liveness messages between hosts replace them.
  */
 function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
   if (leaseRead === true) return Math.ceil(electionTicks / 2);

@@ -1,6 +1,6 @@
 /**
- * A hashed timer wheel that finds the replicas with an expired deadline without looking at all others. Invariant:
- * between turns no armed item has a deadline before its slot, so `take` misses none.
+ * A hashed timer wheel that finds the replicas with an expired deadline without looking at all other replicas.
+ * Invariant: between two passes of the engine no armed item has a deadline before its slot, so `take` misses none.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 
@@ -12,7 +12,7 @@ export const UNARMED = -1;
 export interface Timed {
   /** Infinity = no deadline until the item is armed again. */
   readonly deadlineMs: TimeMs;
-  /** Managed by the wheel; UNARMED at first. */
+  /** The slot in which the wheel has placed this item; UNARMED at first. Only the wheel changes it. */
   armedSlot: number;
 }
 
@@ -33,7 +33,7 @@ export class DeadlineWheel<T extends Timed> {
     this.#cursor = Math.floor(nowMs / tickMs);
   }
 
-  /** Must be called whenever the item's deadline may have become earlier. */
+  /** Schedules the item for its deadline. Must be called whenever the deadline may have become earlier. */
   arm(item: T): void {
     const { deadlineMs } = item;
     if (deadlineMs === Number.POSITIVE_INFINITY) return;

@@ -1,6 +1,6 @@
 /**
- * The events of a host. The engine and the transport's gate publish them synchronously and never wait;
- * nodehost/api/event-hub.ts queues and delivers them. Every event is a new plain object.
+ * The events of a host. The engine and `PeerGate` publish them synchronously and never wait; nodehost/api/event-hub.ts
+ * queues and delivers them. Every event is a new plain object.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../../shared/types/ids.js";
@@ -34,7 +34,7 @@ export interface ReplicaLifeEvent extends ReplicaEvent {
 /** The replica stopped working without a request: it was removed, superseded, refused, or fenced after a failure. */
 export interface ReplicaFaultedEvent extends ReplicaEvent {
   readonly type: "replicaFaulted";
-  /** The same text as in ClusterInfo. */
+  /** Describes the fault, with the same text as in ClusterInfo. */
   readonly fault: string;
 }
 
@@ -61,7 +61,10 @@ export interface SnapshotEvent extends ReplicaEvent {
   readonly index: Index;
 }
 
-/** A snapshot for replica `to`. Each snapshotSendStarted is followed by exactly one of the other two. */
+/**
+ * The sending of a snapshot to replica `to`. Each snapshotSendStarted is followed by exactly one of the other two event
+ * types.
+ */
 export interface SnapshotSendEvent extends ReplicaEvent {
   readonly type: "snapshotSendStarted" | "snapshotSendCompleted" | "snapshotSendAborted";
   readonly to: ReplicaId;
@@ -73,7 +76,7 @@ export interface SnapshotSendEvent extends ReplicaEvent {
   readonly why: string;
 }
 
-/** An outgoing connection for messages. Snapshot streams have their own events. */
+/** An outgoing connection for messages was established or has failed. Snapshot streams have their own events. */
 export interface ConnectionEvent {
   readonly type: "connectionEstablished" | "connectionFailed";
   readonly target: Target;

@@ -1,7 +1,8 @@
 /**
  * Explains why a shard has no leader: which votes are missing, or that the members use an outdated address of this
- * host. The core knows which members answer its campaigns, and the host knows which hosts are silent. The result is only
- * diagnostic: it appears in `waiting` of reports, in errors, in the log and in a metric, and no decision depends on it.
+ * host. The Raft core knows which members answer its campaigns, and the host knows which hosts are silent. The result
+ * is only diagnostic: it appears in the `waiting` field of reports, in errors, in the log and in a metric, and no
+ * decision depends on it.
  */
 import type { Gauge, Logger, Metrics } from "../../../shared/env/env.js";
 import {
@@ -22,7 +23,9 @@ const GRACE_TIMEOUTS = 3;
 const LONG_MS = 5_000;
 const REPEAT_MS = 600_000;
 const POLL_MS = 1_000;
-/** Maximum number of shards named in the log per check. The loss of one host can take the quorum of thousands. */
+/**
+ * Maximum number of shards named in the log per check. The loss of one host can cost thousands of shards their quorum.
+ */
 const LINES_MAX = 10;
 /** The duration of a silence is rounded down to one of these multiples of its largest unit. */
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 1_000, 3_000];
@@ -51,7 +54,7 @@ export interface ElectionStatus {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly working: boolean;
-  /** Not empty while the replica may not take part yet, for the reason given (identity-check.ts). */
+  /** Why the replica may not take part in Raft yet (identity-check.ts); empty if it may. */
   readonly hold: string;
   readonly electionTimeoutMs: number;
   readonly raft: { readonly leaderId: ReplicaId };
@@ -72,7 +75,7 @@ export class LeaderlessShards {
     this.#gauge.set(0);
   }
 
-  /** One sentence; empty while the replica has a leader, or has been without one only for a moment. */
+  /** Explains in one sentence why the replica has no leader. Empty if it has a leader, or lost it only a moment ago. */
   why(replica: ElectionStatus): string {
     const status = replica.status();
     const { leaderless } = status;
@@ -84,7 +87,9 @@ export class LeaderlessShards {
     return this.#text(status, leaderless, { nowMs, graceMs });
   }
 
-  /** Counts and logs shards that stay without a leader. A quiesced replica has one, so an idle host skips the scan. */
+  /**
+   * Counts and logs shards that stay without a leader. A quiesced replica has a leader, so an idle host skips the scan.
+   */
   tick(nowMs: TimeMs, replicas: Iterable<ElectionStatus>, allQuiesced = false): void {
     if (nowMs - this.#polledMs < POLL_MS) return;
     this.#polledMs = nowMs;
@@ -123,8 +128,8 @@ export class LeaderlessShards {
     if (own === undefined) return "waits for the shard's leader: this replica is not yet in the membership it knows";
     const { voters, witnesses } = membership;
     const moved = answeredMs.size === 0 ? this.#movedText(own) : "";
-    // Answers to campaigns are only meaningful on a voter that the members can reach. Otherwise judge each member by
-    // its host.
+    // A missing answer to a vote request means something only if this replica is a voter and the members can reach it.
+    // Otherwise judge each member by whether its host responds.
     const isAnswered = voters.has(replicaId) && moved === "";
     const missing: string[] = [];
     for (const [id, target] of [...voters, ...witnesses]) {
@@ -146,7 +151,7 @@ export class LeaderlessShards {
     return moved === "" ? votes : `${moved}; ${votes}`;
   }
 
-  /** Empty if the members use the current address of this host. */
+  /** Describes the problem if the membership lists this replica at an outdated address. Otherwise returns "". */
   #movedText(own: Target): string {
     const { hostId, addressOf } = this.#ports;
     const address = addressOf(hostId);
@@ -155,7 +160,7 @@ export class LeaderlessShards {
   }
 }
 
-/** Rounded down, so that a report stays the same for a while. */
+/** Formats how long a member has been silent, rounded down so that the report stays the same for a while. */
 function silenceText(ms: TimeMs): string {
   const [unitMs, unit] = UNITS.find(([unitMs]) => ms >= unitMs) ?? [1_000, "s"];
   const count = STEPS.findLast((step) => step * unitMs <= ms);

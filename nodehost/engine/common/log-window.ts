@@ -1,15 +1,16 @@
 /**
- * Limits the time that commands spend in the log. A command cannot be taken out of the log, so a backlog must wait before
- * the log, where commands can still be rejected without effect. The only signal is the latency of entries, whatever its
- * cause: the disk, a link, or the state machine. Each replica has a window that covers the time from proposal to answer, and
- * each host has one for the writes to its log, which all its shards share.
+ * Admission control for the log, similar to a congestion window: it limits the time that commands spend in the log. A
+ * command cannot be taken out of the log, so a backlog must wait in front of the log, where commands can still be
+ * rejected without effect. The only signal is the latency of entries, whatever its cause: the disk, a link, or the
+ * state machine. Each replica has a window that covers the time from proposal to answer. Each host has another window
+ * for the writes to its log, which all its shards share.
  *
- * A long delay can come from queueing or from a fixed latency, such as a slow flush. Holding commands back shortens only a
- * queue; with a fixed latency it would just cost throughput. So the window tracks the base delay, which entries need without
- * a queue, and limits nothing until entries take several times as long.
+ * A long delay can come from queueing or from a fixed latency, such as a slow flush. Delaying commands shortens only a
+ * queue; with a fixed latency it would just cost throughput. So the window tracks the *base delay*, which entries need
+ * without a queue, and limits nothing until entries take several times as long.
  *
  * Invariants:
- * - An empty log accepts any command, so none is too large.
+ * - An empty log accepts any command, so no command is too large.
  * - A log that makes no progress still accepts a command now and then, because its entries may have been lost.
  */
 import type { CallTime } from "../../../shared/types/capacity.js";
@@ -17,22 +18,31 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 
 /** The target queueing delay in the log. It keeps heartbeats, membership changes and other shards responsive. */
 const TARGET_MS = 1_000;
-/** A caller with a short timeout is held back after this share of it, but never because of a delay below `DELAY_MS_MIN`. */
+/**
+ * For a caller with a short timeout, the tolerated delay in the log is this fraction of the timeout instead of
+ * `TARGET_MS`. A delay below `DELAY_MS_MIN` is always tolerated.
+ */
 const TIMEOUT_SHARE = 1 / 4;
 const DELAY_MS_MIN = 100;
-/** An entry waits for the flush in progress and for its own flush, so up to twice the base delay does not indicate a queue. */
+/**
+ * A delay indicates a queue only from this multiple of the base delay, the latency without a queue. Twice the base
+ * delay is normal, because an entry waits for the flush in progress and for its own flush.
+ */
 const QUEUE_FACTOR = 4;
 /**
- * The log should hold this many base delays of work. With less, the bottleneck would be idle while entries and answers are in
- * transit.
+ * The log may always contain as many commands as it processes in this multiple of the base delay, the latency without a
+ * queue. With fewer, the bottleneck would be idle while entries and answers are in transit.
  */
 const PIPELINE_FACTOR = 2.5;
 /**
- * If each batch has a fixed cost, such as a flush, a log that holds this many times that cost in work loses 5 % of the
- * throughput.
+ * If each batch has a fixed cost, such as a flush, the log may contain as many commands as it processes in this
+ * multiple of that cost. The limit then costs only 5 % of the throughput.
  */
 const BATCHING_FACTOR = 40;
-/** The log may take up to this share of a caller's remaining time. The rest is a margin for errors in the estimate. */
+/**
+ * A command is admitted only if it should get through the log within this fraction of its caller's remaining time. The
+ * remainder is a margin for errors in the estimate.
+ */
 const SAFE_SHARE = 0.8;
 /**
  * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout. The
@@ -41,11 +51,14 @@ const SAFE_SHARE = 0.8;
  */
 const OVERLOAD = { beginsFrom: 0.7, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 };
 /**
- * Maximum growth factor of the limit per round trip, because storage that buffers writes is very fast only until its buffer
- * is full.
+ * The limit on the size of the commands in the log grows by at most this factor per round trip, because storage that
+ * buffers writes is very fast only until its buffer is full.
  */
 const GROWTH_MAX = 3;
-/** For the same reason, the limit follows the mean throughput of this period under overload. */
+/**
+ * Under overload, the limit follows the mean throughput over this period, because storage that buffers writes is fast
+ * only in bursts.
+ */
 const MEAN_MS = 4_000;
 /** A queue keeps the throughput at its maximum. If the throughput falls by this factor, the delay is not caused by queueing. */
 const THROUGHPUT_DROP = 4;
@@ -54,32 +67,38 @@ const THROUGHPUT_DROP = 4;
 interface Batch {
   readonly position: number;
   readonly size: number;
-  /** The size of the log, including this batch, when it entered. */
+  /** The total size of the unfinished entries in the log when this batch entered, including this batch. */
   readonly ahead: number;
   readonly enteredMs: TimeMs;
-  /** When the log began to work on `ahead`. */
+  /** When the log began to process the entries counted in `ahead`: its last progress before this batch entered. */
   readonly beganMs: TimeMs;
 }
 
 export class LogWindow {
-  /** When a batch last left the log, or entered an empty one. */
+  /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
   #batches: Batch[] = [];
   #size = 0;
-  /** The size of the accepted commands that will enter in the next turn. */
+  /** The size of the commands that were admitted, and will enter the log in the engine's next pass. */
   #reserved = 0;
   /** The last measurement: the log processed `#measuredSize` in `#measuredMs`. */
   #measuredSize = 0;
   #measuredMs = 1;
-  /** The same values as a moving average over about `MEAN_MS` of the time in which the log was not empty. */
+  /**
+   * Like `#measuredSize` and `#measuredMs`, but as a moving average over about `MEAN_MS` of the time in which the log
+   * was not empty.
+   */
   #meanSize = 0;
   #meanMs = 1;
-  /** The base delay, and the size of the log when it was measured. */
+  /** The base delay, which is the latency of an entry without a queue, and the size of the log when it was measured. */
   #baseMs = Number.POSITIVE_INFINITY;
   #baseSize = 0;
   /** The highest throughput since the base delay last rose. */
   #bestPerMs = Number.MIN_VALUE;
-  /** The earliest deadline that was accepted since the last progress. Later commands share its flush, and delay it. */
+  /**
+   * The earliest deadline among the commands admitted since the log last made progress. Later commands must respect it
+   * too, because they share that command's flush and delay it.
+   */
   #urgentMs: TimeMs = Number.POSITIVE_INFINITY;
   #hasRefused = false;
   #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -105,7 +124,10 @@ export class LogWindow {
     return nowMs - this.#progressMs > GROWTH_MAX * Math.max(TARGET_MS / 2, this.#measuredMs);
   }
 
-  /** False if the command must wait. `stretch` enlarges the limit for this command. */
+  /**
+   * True if a command of this size may enter the log now, false if it must wait. `stretch` multiplies the limit for
+   * this command.
+   */
   hasRoom({ timeoutMs, deadlineMs }: CallTime, size: number, nowMs: TimeMs, stretch = 1): boolean {
     const isOverloaded = nowMs < this.#overloadEndMs;
     if (nowMs >= this.#limitsUntilMs && !isOverloaded) {
@@ -124,7 +146,7 @@ export class LogWindow {
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = urgentMs;
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
-    // Once commands wait, a moment with a short delay must not let all of them in.
+    // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + TARGET_MS;
     const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
     if (waitedShare > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom) && !this.isStalled(nowMs)) {
@@ -135,7 +157,10 @@ export class LogWindow {
     return false;
   }
 
-  /** Counts an accepted command until `unreserve`, which the turn calls when it has passed the commands on. */
+  /**
+   * Counts an admitted command that has not entered the log yet. The engine calls `unreserve` when it passes the
+   * commands on to the log.
+   */
   reserve(size: number): void {
     this.#reserved += size;
   }
@@ -144,7 +169,9 @@ export class LogWindow {
     this.#reserved = 0;
   }
 
-  /** Adds a batch. Positions must rise. */
+  /**
+   * Records that a batch of entries has entered the log. `position` identifies the batch, and must rise with each call.
+   */
   enter(position: number, size: number, nowMs: TimeMs): void {
     if (this.#batches.length === 0) this.#progressMs = nowMs;
     this.#size += size;
@@ -152,8 +179,9 @@ export class LogWindow {
   }
 
   /**
-   * The batches up to `position` are done. `flushMs` is the base delay of the host's log, if entries have to pass it on
-   * their way. Returns true if commands that had to wait should ask again.
+   * Records that the batches up to `position` are finished. If their entries also pass through the host's log on disk,
+   * `flushMs` is that log's latency without a queue. Returns true if commands that had to wait should call `hasRoom`
+   * again.
    */
   leave(position: number, now: () => TimeMs, flushMs = 0): boolean {
     const batches = this.#batches;
@@ -178,22 +206,28 @@ export class LogWindow {
 
   /** True if limiting must begin, given that the oldest entry has been in the log for `delayMs`. */
   #hasQueue(delayMs: number, timeoutMs: number): boolean {
-    // Under a steep overload, the log is far too long by the time that its oldest entry is late.
+    // Also limit if the log's contents need half the timeout to process. Under a steep overload, the log would be far
+    // too long by the time that its oldest entry is late.
     if (delayMs >= PIPELINE_FACTOR * this.#baseMs && this.#size / this.#bestPerMs >= timeoutMs / 2) return true;
     const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(TARGET_MS, TIMEOUT_SHARE * timeoutMs));
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
-  /** The desired length of the log, in milliseconds of work, for a caller with this much time left. */
+  /** The desired length of the log for a caller with `leftMs` remaining, as the time needed to process its contents. */
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
-    // The rest of the base delay was the work on the entries themselves, which larger batches do not save.
+    // Estimate the fixed cost per batch: the base delay minus the time spent on the entries themselves, which larger
+    // batches do not save.
     const perBatchMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
-    // Under overload, a margin against wasted work is worth more than the last bit of throughput.
+    // Under overload, leave half of the remaining time as a margin. Not wasting effort on commands that time out is
+    // worth more than the last bit of throughput.
     const batchingMs = Math.min(BATCHING_FACTOR * perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
     return Math.max(PIPELINE_FACTOR * this.#baseMs, batchingMs, Math.min(TARGET_MS, TIMEOUT_SHARE * leftMs));
   }
 
-  /** The pauses between probes double while the log makes no progress. */
+  /**
+   * True if a command should be admitted beyond the limit, as a probe: the log has made no progress for a while, and
+   * its entries may have been lost. The pauses between probes double.
+   */
   #needsProbe(nowMs: TimeMs): boolean {
     const enteredMs = this.#batches.at(-1)?.enteredMs ?? nowMs;
     const pauseMs = Math.max(TARGET_MS, 2 * this.#measuredMs, enteredMs - this.#progressMs);
@@ -212,7 +246,8 @@ export class LogWindow {
     this.#measuredMs = Math.max(1, nowMs - beganMs);
     const perMs = ahead / this.#measuredMs;
     const hasThroughputDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
-    // If the load rises while flushes become slow, the throughput does not drop. The host's log still shows the change.
+    // The base delay has risen if the throughput has dropped, or if the flushes of the host's log have become much
+    // slower. The second test is needed because the throughput does not drop if the load rises at the same time.
     const hasBaseRisen = hasThroughputDropped || QUEUE_FACTOR * this.#baseMs < Math.min(flushMs, delayMs);
     if (hasBaseRisen || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
     if (hasBaseRisen || delayMs < this.#baseMs) {

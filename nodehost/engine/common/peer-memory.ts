@@ -6,29 +6,32 @@ import type { DataSetId, ReplicaId, ShardId } from "../../../shared/types/ids.js
 export interface ReplicaOrigin {
   readonly dataSetId: DataSetId;
   /**
-   * Lineage of the replica's membership when it was recorded. Only a forced membership, which has a higher lineage, can
-   * place the replica on another directory.
+   * Lineage of the replica's membership when it was recorded. Only a recovery from a lost quorum, which raises the
+   * lineage, can place the replica on another directory.
    */
   readonly lineage: number;
-  /** The record is durable. Only then do the messages of the replica count. */
+  /** True once this record is durable. The replica's messages are accepted only then. */
   readonly saved: boolean;
 }
 
 export interface PeerMemory {
-  /** Undefined if this host never got a message from the replica. */
+  /** Returns the data directory recorded for the replica; undefined if this host never got a message from it. */
   originOf(shardId: ShardId, replicaId: ReplicaId): ReplicaOrigin | undefined;
   /**
-   * Resolves when the record is durable. Can be repeated after a rejection: DL_ERR_SYSTEM_BUSY if too many replicas are
-   * recorded, DL_ERR_DISK_FULL, or an error of the disk.
+   * Records the replica's data directory, and resolves when the record is durable. Rejects with DL_ERR_SYSTEM_BUSY if
+   * too many replicas are recorded, with DL_ERR_DISK_FULL, or with an error of the disk. The call can then be repeated.
    */
   setOrigin(shardId: ShardId, replicaId: ReplicaId, dataSetId: DataSetId, lineage: number): Promise<void>;
-  /** True if a replica of this host was started as new and may not take part yet (see identity-check.ts). */
+  /**
+   * True if a replica of this host was started as new, and may not take part in Raft until the other members confirm
+   * that it never ran before (identity-check.ts).
+   */
   isUnproven(shardId: ShardId, replicaId: ReplicaId): boolean;
   /** Resolves when the change is durable. */
   setUnproven(shardId: ShardId, replicaId: ReplicaId, unproven: boolean): Promise<void>;
 }
 
-/** The fault that is reported for a replica that must not take part. */
+/** Formats the fault that is reported for a replica whose data directory was refused. */
 export function refusedFault(refusal: DirectoryRefusal): string {
   return `refused: ${refusal.code}: ${refusal.detail}`;
 }
@@ -36,6 +39,6 @@ export function refusedFault(refusal: DirectoryRefusal): string {
 /** Peers refuse this data directory: it is an old copy, or another process uses it as well. */
 export interface DirectoryRefusal {
   readonly code: ErrorCode;
-  /** The host that refused it, the reason, and the remedy. */
+  /** Text that names the refusing host, the reason, and the remedy. */
   readonly detail: string;
 }

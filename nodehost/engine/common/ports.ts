@@ -42,7 +42,7 @@ export interface EngineOptions {
   /** Called when the log has failed. The sockets are closed already, and the outcome of pending requests is unknown. */
   readonly onFatal: (error: unknown) => void;
   readonly events?: EventSink;
-  /** Proposals also report when they are committed (`RequestState.committed`). */
+  /** If true, proposals also report when they are committed (`RequestState.committed`). */
   readonly notifyCommit: boolean;
 }
 
@@ -71,14 +71,17 @@ export interface StoppedShard {
 
 /** Result of `engineStats`: counts since the host was opened, and current numbers. */
 export interface EngineStats {
-  /** Number of ticks, of turns, and of replicas summed over all turns, since the host was opened. */
+  /**
+   * Counts since the host was opened: timer ticks, turns (passes of the engine over the replicas that have something to
+   * do), and steps (replicas processed, summed over all turns).
+   */
   readonly ticks: number;
   readonly turns: number;
   readonly steps: number;
   readonly replicas: number;
-  /** Quiesced replicas: idle ones that need neither heartbeats nor timers. */
+  /** Number of quiesced replicas, which are idle and need neither heartbeats nor timers. */
   readonly resting: number;
-  /** Quiesced replicas that have been idle for some seconds, and keep only a row of their state. */
+  /** Number of quiesced replicas that have been idle for some seconds, and keep their state in a compact form. */
   readonly packed: number;
 }
 
@@ -101,7 +104,7 @@ export interface ReplicaPorts {
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;
-  /** One builder for all replicas. Every use is synchronous and leaves it empty. */
+  /** One block builder shared by all replicas. Every use is synchronous and leaves it empty. */
   readonly builder: BlockBuilder;
   readonly sequences: Sequences;
   readonly events: EventSink;

@@ -7,24 +7,30 @@ import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ClientDelay } from "./client-delay.js";
 
-/** The pause after a full-size chunk, as a multiple of the extra latency that clients see. */
+/**
+ * When a snapshot transfer delays clients, it pauses after each full-size chunk for this multiple of their extra
+ * latency.
+ */
 const DELAY_REST = 4;
-/** Delayed clients slow a transfer down by this factor at most, because a shard that lacks a replica is at risk. */
+/**
+ * Pausing for the sake of clients slows a snapshot transfer down by this factor at most, because a shard that lacks a
+ * replica is at risk.
+ */
 const SLOWDOWN_MAX = 8;
 
 /**
- * All streams of one direction share the limit. It is a fixed rate, and the more the clients of the host are delayed, the
- * longer the next chunk waits. That protects disk and network; the `Slicer` protects the event loop.
+ * Throttles all snapshot streams of one direction together. The rate is fixed, but the more the host's clients are
+ * delayed, the longer the next chunk waits. That protects disk and network; the `Slicer` protects the event loop.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #clients: Pick<ClientDelay, "copied">;
   readonly #configured: number;
   #bytesPerSecond: number;
-  /** Time at which the bytes that have passed are within the rate again. */
+  /** The earliest time at which the next chunk may pass without exceeding the rate. */
   #freeAtMs = 0;
 
-  /** `bytesPerSecond` 0: only the delay of clients limits the speed. */
+  /** If `bytesPerSecond` is 0 there is no fixed rate, and transfers slow down only when they delay clients. */
   constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number, clients: Pick<ClientDelay, "copied">) {
     this.#env = env;
     this.#clients = clients;
@@ -32,7 +38,7 @@ export class RateLimit {
     this.#bytesPerSecond = bytesPerSecond;
   }
 
-  /** Replaces the configured rate from the next chunk on; 0 returns to it. */
+  /** Overrides the configured rate from the next chunk on. 0 restores the configured rate. */
   override(bytesPerSecond: number): void {
     this.#bytesPerSecond = bytesPerSecond > 0 ? bytesPerSecond : this.#configured;
   }

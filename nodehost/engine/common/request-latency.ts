@@ -1,9 +1,9 @@
 /**
  * Measures the latency of one replica's requests with samples: it follows one proposal and one ReadIndex batch at a
- * time, from the turn that accepts them to their answer. This costs two comparisons per answer, and nothing while there
- * are no requests. The histograms cover the whole host.
+ * time, from when the Raft core gets them to their answer. This costs two comparisons per answer, and nothing while
+ * there are no requests. The histograms cover the whole host.
  *
- * Requests are answered in order, so the answer to a later one means that the sample was dropped or lost.
+ * Requests are answered in order, so the answer to a later request means that the sample was dropped or lost.
  */
 
 import type { Env, Histogram, Metrics } from "../../../shared/env/env.js";
@@ -19,7 +19,7 @@ export interface LatencyMeters {
   readonly sendSnapshot: Histogram;
 }
 
-/** `clients` also gets every sample of a proposal. */
+/** Creates the latency histograms of a host. Every proposal latency is also reported to `clients`. */
 export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
   const propose = metrics.histogram(
     "drumline_propose_ms",
@@ -42,7 +42,7 @@ export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMet
 export class LatencyProbe {
   readonly #meters: LatencyMeters;
   readonly #now: Env["now"];
-  /** Sequences of the current samples, 0 = none. */
+  /** Sequence numbers of the sampled proposal and (`#read`) of the sampled read; 0 if none is being sampled. */
   #proposal = 0;
   #proposedMs: TimeMs = 0;
   #committedMs: TimeMs = 0;
@@ -54,7 +54,10 @@ export class LatencyProbe {
     this.#now = now;
   }
 
-  /** A block that begins with this sequence is passed to the core. */
+  /**
+   * Called when a block of proposals that begins with `sequence` is passed to the Raft core. Starts timing it, unless
+   * another proposal is being timed.
+   */
   proposed(sequence: number, nowMs: TimeMs): void {
     if (this.#proposal !== 0) return;
     this.#proposal = sequence;

@@ -8,12 +8,12 @@ import type { ReplicaKey } from "../../logdb/port.js";
 export class Sequences {
   readonly #next = new Map<string, number>();
 
-  /** First sequence of a replica that starts. */
+  /** Returns the first request sequence number that a starting replica may use. */
   first(key: ReplicaKey): number {
     return this.#next.get(nameOf(key)) ?? 1;
   }
 
-  /** The replica has stopped; `next` is higher than every sequence it used. */
+  /** Records that the replica has stopped. `next` is higher than every sequence number that it used. */
   ended(key: ReplicaKey, next: number): void {
     if (next > 1) this.#next.set(nameOf(key), next);
   }

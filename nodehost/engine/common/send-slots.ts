@@ -1,19 +1,20 @@
 /**
- * Lets the replicas of a host take turns at sending snapshots. The transport rejects a transfer beyond its limit, and Raft
- * retries only after an election timeout. Without a queue, hundreds of small repairs would mostly fail and wait.
+ * Limits how many snapshots a host sends at a time, and queues the other transfers. The transport rejects a transfer
+ * beyond its limit, and Raft retries only after an election timeout. Without a queue, hundreds of small repairs would
+ * mostly fail and wait.
  */
 import { pause, type Timers } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
- * After this time a transfer starts without a slot, and the transport decides. The slots may be held by state machines
- * that hang before they send anything.
+ * After waiting this long, a transfer starts without a slot, and the transport may accept or reject it. The slots may
+ * be occupied by state machines that hang before they send anything.
  */
 const WAIT_MS_MAX = 10_000;
 /**
- * After a receiver reports that it is busy, the slot stays unused for this long. Otherwise the whole queue would fail against
- * it.
+ * After a receiver reports that it is busy, the slot stays unused for this long. Otherwise all queued transfers to that
+ * receiver would fail in quick succession.
  */
 const BUSY_PAUSE_MS = 100;
 
@@ -51,7 +52,7 @@ export class SendSlots {
     this.#waiting.add(wait);
     await pause(this.#timers, WAIT_MS_MAX, wait.signal);
     signal.removeEventListener("abort", end);
-    // A waiter that has been given a slot is no longer in the queue.
+    // `#release` removes a waiter from the queue when it grants a slot, so a waiter that is still queued got none.
     return !this.#waiting.delete(wait);
   }
 

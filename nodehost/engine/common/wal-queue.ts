@@ -34,8 +34,8 @@ interface Asked {
 }
 
 /**
- * The waiting updates of one replica. There is one for each replica in each append, so the usual case allocates no
- * list.
+ * The updates of one replica that wait for the next append. Such an object is created for each replica in each append,
+ * so the usual case of a single update allocates no array.
  */
 class Waiting implements ReplicaKey {
   readonly shardId: ShardId;
@@ -45,7 +45,7 @@ class Waiting implements ReplicaKey {
   newest: LogUpdate;
   /** Older updates that cannot be merged into the newest one, in order. */
   earlier: LogUpdate[] | undefined;
-  /** Another replica of the shard on this host. */
+  /** The waiting updates of another replica of the same shard on this host, as a linked list. */
   sibling: Waiting | undefined;
 
   constructor(update: LogUpdate, asked: Asked) {
@@ -90,8 +90,8 @@ class Waiting implements ReplicaKey {
 class Batch {
   readonly list: Waiting[] = [];
   /**
-   * When this batch is durable, so is everything up to this position of the window. 0 if it holds only some of the waiting
-   * updates.
+   * The position to pass to `LogWindow.leave` once this batch is durable. 0 if the batch contains only some of the
+   * waiting updates.
    */
   position = 0;
   readonly #shards = new Map<ShardId, Waiting>();
@@ -166,11 +166,12 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
   if (next.remove === true) return next;
   if (earlier.remove === true) return undefined;
   const { snapshot } = next;
-  // A record resets the log before it appends. A reset to the later snapshot would cut off the entries of `earlier`
-  // that this snapshot covers.
+  // A log record resets the log before it appends its entries. In a merged record the reset would go to the later
+  // snapshot, and cut off the entries of `earlier` that this snapshot covers.
   if (snapshot?.reset === false && earlier.snapshot?.reset === true) return undefined;
   const from = next.blocks?.[0]?.first ?? Number.POSITIVE_INFINITY;
-  // Raft never does this, because a snapshot contains only committed entries. It is not worth a merge rule.
+  // `next` overwrites entries that the earlier snapshot covers. Raft never does this, because a snapshot contains only
+  // committed entries, so the case is not worth a merge rule.
   if (earlier.snapshot !== undefined && from <= earlier.snapshot.meta.index) return undefined;
   const merged: { -readonly [K in keyof LogUpdate]: LogUpdate[K] } = { ...earlier };
   if (next.bootstrap !== undefined) merged.bootstrap = next.bootstrap;
@@ -194,7 +195,7 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 }
 
 export class WalQueue {
-  /** Measures entries from the turn that adds them until they are durable. */
+  /** Admission control for the host's log (log-window.ts). It times entries from `start` until they are durable. */
   readonly window = new LogWindow();
   readonly #now: () => TimeMs;
   readonly #logDb: Pick<LogDb, "append"> & HasRoom;
@@ -205,7 +206,9 @@ export class WalQueue {
   #idle: (() => void)[] = [];
   #failure: { readonly error: unknown } | undefined;
   #diskFull = false;
-  /** The size of the entries that were added since the last `start`, and the number of calls of `start` that had any. */
+  /**
+   * The size of the entries added since the last `start`. `#position` counts the calls of `start` that had new entries.
+   */
   #addedBytes = 0;
   #position = 0;
 
@@ -231,7 +234,7 @@ export class WalQueue {
     return this.#inFlight;
   }
 
-  /** The log refused an append because its disk is full. `retry` tries it again. */
+  /** True if the log refused an append because its disk is full. `retry` repeats the append. */
   get diskFull(): boolean {
     return this.#diskFull;
   }
@@ -297,7 +300,10 @@ export class WalQueue {
     this.#write(batch, true);
   }
 
-  /** `isRegular` is false for the batch of `#writeSmall`, whose success does not show that the disk has free space. */
+  /**
+   * Appends the batch to the log. `isRegular` is false for a batch without entries (`#writeSmall`), whose success does
+   * not show that the disk has free space.
+   */
   #write(batch: Batch, isRegular: boolean): void {
     this.#inFlight = true;
     this.#logDb.append(batch.updates()).then(
@@ -360,7 +366,9 @@ export class WalQueue {
   }
 }
 
-/** Returns true if a caller set `refuseWhenFull`, after failing all callers of the update with DL_ERR_DISK_FULL. */
+/**
+ * If any caller of these updates set `refuseWhenFull`, fails all their callers with DL_ERR_DISK_FULL and returns true.
+ */
 function refused({ asked }: Waiting): boolean {
   if (!asked.some((a) => a.options.refuseWhenFull === true)) return false;
   for (const { options } of asked) options.failed?.(new OpError("DL_ERR_DISK_FULL"));

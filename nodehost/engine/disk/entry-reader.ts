@@ -1,6 +1,7 @@
 /**
  * Reads entries for the Raft core that are no longer in memory. The first call of `slice` returns "pending" and starts
- * a read; when it has finished, the core is notified and calls again. A few results are kept for this second call.
+ * a read; when it has finished, the core is notified and calls again. The results of up to `KEPT_READS` reads are kept
+ * for this second call.
  */
 
 import { isOpError } from "../../../shared/errors.js";

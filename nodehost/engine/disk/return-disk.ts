@@ -10,8 +10,9 @@ export interface CompactionRequest extends ReplicaKey {
 }
 
 /**
- * For a replica without entries to compact: earlier compactions may still have left unused disk space. Resolves to the
- * last index that those removed. Rejects with DL_ERR_REJECTED if there was no unused space either.
+ * Returns unused log space to the file system for a replica that has no entries to compact: earlier compactions may
+ * still have left some. Resolves to the last index that those compactions removed. Rejects with DL_ERR_REJECTED if
+ * there was no unused space either.
  */
 export async function returnDiskOnly({ logDb }: ReplicaPorts, request: CompactionRequest): Promise<Index> {
   const { shardId, replicaId, first } = request;

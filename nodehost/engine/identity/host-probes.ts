@@ -16,7 +16,7 @@ export interface HostProbe {
   readonly replicaId: ReplicaId;
   readonly target: Target;
   readonly deadlineMs: TimeMs;
-  /** Called once, unless the host closes first. */
+  /** Called once with the result of the probe, unless this host closes first. */
   readonly done: (hasAnswered: boolean) => void;
 }
 
@@ -27,7 +27,7 @@ interface OpenProbe extends HostProbe {
 
 export class HostProbes {
   readonly #ports: Pick<ReplicaPorts, "env" | "transport">;
-  /** By nonce. */
+  /** The probes that are waiting for an answer, by the nonce of their query. */
   readonly #open = new Map<number, OpenProbe>();
 
   constructor(ports: Pick<ReplicaPorts, "env" | "transport">) {

@@ -35,17 +35,17 @@ export interface Newcomer {
 }
 
 /**
- * Kinds of starts, and the answers that each one waits for before the replica takes part in Raft:
- * - unproven: an initial member starts on a directory that holds no data of it. It may have run before and voted, on a
+ * The kind of a replica's start, which determines the answers that it waits for before it takes part in Raft:
+ * - unproven: an initial member starts on a directory that has no data of it. It may have run before and voted, on a
  *   disk that is lost (P49). It waits, also across restarts, until n − q + 1 of the other initial members (n voters,
  *   quorum q) have answered that they never knew it. Any quorum that the replica was part of includes one of these
- *   members, and that member is then active: it has voted or acknowledged something. If one of those that answered is
- *   active, all others must answer, too, because the member that counted the replica's vote or acknowledgement is among
+ *   members, and that member is then active: it has voted or acknowledged something. If any answering member is active,
+ *   all other members must answer too, because the member that counted the replica's vote or acknowledgement is among
  *   them and remembers it. The only member of a shard needs no answers. A fenced CREATE request of the master, or
  *   `assumeNew`, replaces the answers.
- * - again: the replica's data is here. It waits until every member has answered or could not be reached, for an
- *   election timeout at most. If a peer knows that this directory is an old copy, it refuses the connection in that
- *   time, and then the whole directory is refused (Engine.refuseDirectory).
+ * - again: the replica restarts from its data on this host. It waits until every member has answered or could not be
+ *   reached, for an election timeout at most. If a peer knows that this directory is an old copy, it refuses the
+ *   connection in that time, and then the whole directory is refused (Engine.refuseDirectory).
  * - free: the replica takes part immediately. The other members only learn its data directory.
  */
 export type IntroductionKind = "unproven" | "again" | "free";
@@ -58,9 +58,9 @@ interface Introduction {
   readonly sinceMs: TimeMs;
   /** Members that have not answered. */
   readonly waiting: Map<ReplicaId, Target>;
-  /** Members in `waiting` of which it is not known yet whether they can be reached. */
+  /** The members in `waiting` to which no connection attempt has failed yet. */
   readonly untried: Set<ReplicaId>;
-  /** For an unproven replica: number of answers that it needs. */
+  /** For an initial member that starts without data ("unproven"): the number of answers that it needs. */
   needed: number;
   answers: number;
   retryAtMs: TimeMs;
@@ -78,7 +78,7 @@ export class IdentityCheck {
   readonly #options: IntroductionsOptions;
   readonly #open = new Map<ShardId, Introduction>();
   #dueMs: TimeMs = Number.POSITIVE_INFINITY;
-  /** Number of replicas of kind "again" that still wait. */
+  /** Number of restarted replicas (kind "again") that are still waiting for answers. */
   #asking = 0;
   readonly #askedWaiters: (() => void)[] = [];
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
@@ -87,7 +87,7 @@ export class IdentityCheck {
     this.#options = options;
   }
 
-  /** The replica is about to run. `members` are all members that it knows of. */
+  /** Starts the identity check of a replica that is about to run. `members` are all members that it knows of. */
   begin(replica: Newcomer, members: ReadonlyMap<ReplicaId, Target>, kind: IntroductionKind): void {
     const others = new Map(members);
     others.delete(replica.replicaId);
@@ -102,7 +102,10 @@ export class IdentityCheck {
     this.#ask(introduction);
   }
 
-  /** The membership contains a member that may not know this replica yet. */
+  /**
+   * Sends an identity query to a member that may not know this replica yet, so that it records the replica's data
+   * directory.
+   */
   introduce(replica: Newcomer, replicaId: ReplicaId, target: Target): void {
     if (replicaId === replica.replicaId || !replica.working) return;
     const open = this.#open.get(replica.shardId);
@@ -147,7 +150,7 @@ export class IdentityCheck {
     this.#checkAnswers(open);
   }
 
-  /** A connection to this target was established. */
+  /** Repeats the unanswered queries to `target`, to which a connection was just established. */
   onConnected(target: Target): void {
     for (const open of this.#open.values()) {
       for (const [replicaId, at] of open.waiting) if (at === target) this.#send(open, replicaId, at);
@@ -163,13 +166,13 @@ export class IdentityCheck {
     }
   }
 
-  /** Resolves when no replica of kind "again" waits any more. */
+  /** Resolves when no restarted replica (kind "again") is waiting for answers any more. */
   whenAsked(): Promise<void> {
     if (this.#asking === 0) return Promise.resolve();
     return new Promise((resolve) => this.#askedWaiters.push(resolve));
   }
 
-  /** The replica need not wait any more, or has ended. */
+  /** Marks the check as no longer blocking its replica, because the replica may take part or has stopped. */
   #free(open: Introduction): void {
     if (open.kind === "again") this.#asking -= 1;
     open.kind = "free";
@@ -265,7 +268,7 @@ export class IdentityCheck {
   #prove(replica: Newcomer): void {
     const { peers, logger } = this.#options.ports;
     const { shardId, replicaId } = replica;
-    // If this is lost, the next start asks again, which is harmless.
+    // Do not wait for this write. If it is lost, the next start asks the members again, which is harmless.
     peers
       .setUnproven(shardId, replicaId, false)
       .catch((error: unknown) => logger.warn({ error }, "could not record the identity check"));
@@ -290,7 +293,7 @@ export class IdentityCheck {
   }
 }
 
-/** Removed members need not know the replica. */
+/** Stops waiting for answers from removed members, which need not know the replica. */
 function forgetRemoved({ replica, waiting }: Introduction): void {
   const { removed } = replica.raft.membership;
   for (const replicaId of waiting.keys()) if (removed.has(replicaId)) waiting.delete(replicaId);

@@ -18,7 +18,7 @@ import type { LogDb, RecoveredReplica } from "../../logdb/port.js";
 import type { Hello, SnapshotHeader } from "../../transport/port.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
-/** Minimum time between two notices to the same replica. */
+/** Minimum time between two notices that tell the same replica that it is known on another data directory. */
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
@@ -30,9 +30,9 @@ export interface Resident {
 export interface OriginsOptions {
   readonly ports: Pick<ReplicaPorts, "env" | "logger" | "logDb" | "peers" | "send">;
   readonly replica: (shardId: ShardId) => Resident | undefined;
-  /** Gets the messages that had to wait. */
+  /** Delivers a message that was buffered until its sender's data directory was recorded. */
   readonly deliver: (from: Hello, message: Message) => void;
-  /** Sends the messages that were passed to `ports.send` outside of a turn. */
+  /** Flushes the messages that were passed to `ports.send`, without waiting for the engine's next turn. */
   readonly flush: () => void;
 }
 
@@ -40,8 +40,8 @@ export interface OriginsOptions {
  * The rules for messages from other hosts:
  * - The first message of a replica waits until its directory is durably recorded here.
  * - Messages of a known replica from another directory are dropped, and the sender learns why (P49, P58).
- * - A replica that only asks (IdentityQuery) is recorded, too, so that every member knows its directory, not only the
- *   leader.
+ * - A replica that has only sent an IdentityQuery is recorded, too, so that every member knows its directory, not only
+ *   the leader.
  */
 export class PeerDataDirs {
   readonly #options: OriginsOptions;
@@ -67,7 +67,7 @@ export class PeerDataDirs {
     this.#shardsSeen.add(shardId);
   }
 
-  /** Returns true if the message counts. Otherwise it was dropped, or `deliver` gets it later. */
+  /** Returns true if the message may be delivered now. Otherwise it was dropped, or is passed to `deliver` later. */
   admits(from: Hello, message: Message): boolean {
     const { shardId, from: replicaId } = message;
     const { peers } = this.#options.ports;
@@ -124,8 +124,8 @@ export class PeerDataDirs {
   }
 
   /**
-   * True if the replica that was asked, or any other replica of the shard here, may have voted or acknowledged
-   * anything.
+   * True if replica `replicaId`, or any other replica of the shard on this host, may ever have voted or acknowledged
+   * entries.
    */
   #isActive(shardId: ShardId, replicaId: ReplicaId): boolean {
     if (!this.#shardsSeen.has(shardId)) return false;

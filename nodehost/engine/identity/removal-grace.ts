@@ -1,8 +1,8 @@
 /**
  * How a replica leaves its shard: it is fenced durably, and never takes part again until its data is removed. A replica
- * that learns of its removal from another member is fenced immediately. One that has applied its own removal first
- * answers its peers for some election timeouts, because they may need it to elect a leader and to learn that the
- * removal is committed.
+ * that learns of its removal from another member is fenced immediately. A replica that has applied its own removal is
+ * fenced only after a grace period: it answers its peers for some election timeouts, because they may need it to elect
+ * a leader and to learn that the removal is committed.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { ErrorCode } from "../../../shared/errors.js";
@@ -45,7 +45,7 @@ export class RemovalGrace {
     this.#ports.wal.start();
   }
 
-  /** The replica stops: it answers and writes nothing any more. */
+  /** Cancels the grace period because the replica stops. It answers and writes nothing any more. */
   end(): void {
     this.#lingerEnd?.cancel();
     this.#lingerEnd = undefined;

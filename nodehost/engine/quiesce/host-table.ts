@@ -14,21 +14,22 @@ import { RestRows } from "./quiesced-shards.js";
 
 export const NO_MEMBERS = emptyMembership();
 
-/** The part of a replica that the host watch needs. */
+/** The part of a replica that `HostWatch` needs to monitor hosts on its behalf while it is quiesced. */
 export interface WatchedReplica extends ReplicaKey {
   readonly config: { readonly quiesce: boolean };
   readonly raft: RaftCore;
   readonly serving: boolean;
   readonly electionTimeoutMs: TimeMs;
   readonly watched: Watched;
-  /** Adds the replica to the next turn. */
+  /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(): void;
 }
 
 /** One period in which a replica is quiesced. */
 export interface Rest {
   /**
-   * The hosts whose rows contain the replica, and the targets of the members that were silent when its shard quiesced.
+   * The hosts in whose `led` or `followed` set the replica is listed. `links` are the targets of the members that were
+   * silent when the shard quiesced.
    */
   hosts: readonly KnownHost[];
   links: readonly Link[];
@@ -36,27 +37,27 @@ export interface Rest {
   seenMs: TimeMs | undefined;
 }
 
-/** State of the host watch for one replica. */
+/** The state that `HostWatch` keeps for one replica. */
 export class Watched {
   membership: Membership = NO_MEMBERS;
-  /** The configuration of the replica allows quiescence. */
+  /** True if the configuration of the replica allows quiescence. */
   wants = false;
   /** Members to which this leader sent Quiesce when it last quiesced. */
   notified: readonly ReplicaId[] = NONE;
-  /** Set while the rows contain this replica as quiesced. */
+  /** Set while `HostWatch` has the replica registered as quiesced. */
   rest: Rest | undefined;
-  /** The replica is in the queue of wakes. */
+  /** True while the replica is queued to be woken. */
   waking = false;
 }
 
-/** A target at which the shards of this host have members. */
+/** A target (a host id or address) at which the shards of this host have other members. */
 export interface Link {
   readonly target: Target;
   /** Number of replicas here with a member at the target, and how many of these may quiesce. */
   members: number;
   wanting: number;
   host: KnownHost | undefined;
-  /** Leaders here that quiesced without their member at the target. */
+  /** The leaders on this host that quiesced while their member at the target was silent. */
   readonly left: Set<WatchedReplica>;
 }
 
@@ -68,18 +69,24 @@ export class KnownHost {
   heardMs: TimeMs;
   /** Time at which the host's last restart was noticed. */
   restartedMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** The host sends digests, so the two hosts can monitor each other. */
+  /**
+   * True if that host sends digests (periodic summaries of its quiesced shards), so the two hosts can monitor each
+   * other.
+   */
   pulsing = false;
   silent = false;
-  /** Sequence of the last digest that was sent to this host. */
+  /** Sequence number of the last digest of quiesced shards that was sent to that host. */
   notified = 0;
   /** Quiesced shards led here with a member on that host, and quiesced shards led there with a member here. */
   readonly led = new RestRows<WatchedReplica>();
   readonly followed = new RestRows<WatchedReplica>();
-  /** Time at which the host's digest last matched, per group. */
+  /** For each group of shards, when that host's digest of its quiesced shards last matched `followed`. */
   readonly rightMs = new Float64Array(PULSE_GROUPS).fill(Number.NEGATIVE_INFINITY);
 
-  /** True if a replica here that may quiesce has a member on that host. The host then gets digests. */
+  /**
+   * True if a replica here that may quiesce has a member on that host. That host then gets periodic digests of the
+   * quiesced shards.
+   */
   get wanted(): boolean {
     for (const { wanting } of this.links) if (wanting > 0) return true;
     return false;
@@ -93,7 +100,9 @@ export class KnownHost {
   }
 }
 
-/** A member's target is a host id or an address, so several targets can be the same host. */
+/**
+ * Maps the targets of members to hosts. A target is a host id or an address, so several targets can be the same host.
+ */
 export class HostTable {
   readonly #links = new Map<Target, Link>();
   readonly #hosts = new Map<HostId, KnownHost>();
@@ -145,7 +154,7 @@ export class HostTable {
     if (host?.links.size === 0) this.#forget(host);
   }
 
-  /** The host at the link's target, if it is known. */
+  /** Returns the host at the link's target, if it is known, and stores it in the link. */
   bind(link: Link): KnownHost | undefined {
     if (link.host !== undefined) return link.host;
     const id = this.#hostAt(link.target);

@@ -1,12 +1,13 @@
 /**
  * Monitors hosts on behalf of quiesced shards, which have no heartbeats and no timers of their own, and wakes these
- * shards when a host may have failed.
+ * shards when a host may have failed. For each other host it keeps *rows*: one record per quiesced shard that the two
+ * hosts share (quiesced-shards.ts).
  *
  * Invariants:
- * - A leader quiesces only if the host of every member is alive and sends pulses, or is silent together with its
- *   member.
- * - A quiesced follower is in the rows of its leader's host, or is being woken.
- * - Rows change only in `track`, which runs after every turn and every heartbeat.
+ * - A leader quiesces only if the host of every member is alive and sends pulses (see `HostWatch`), or is silent
+ *   together with its member.
+ * - A quiesced follower is in the rows kept for its leader's host, or is being woken.
+ * - Rows change only in `track`, which runs after every turn (turn.ts) and every heartbeat.
  */
 import { appended, NONE } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -21,40 +22,42 @@ import { groupOf } from "./quiesced-shards.js";
 const PULSES_PER_TIMEOUT = 5;
 const NO_SUMS = new Uint32Array(2 * PULSE_GROUPS);
 /**
- * Answer to a host that gets no digests from this one: this host is alive and knows of no quiesced shard that the two
- * share.
+ * The reply to a pulse from a host to which this host sends no pulses itself. It says that this host is alive, and
+ * knows of no quiesced shard that the two hosts share.
  */
 const UNWATCHED: HostPulse = { kind: "stale", rows: [] };
 
 interface Wake {
   readonly replica: WatchedReplica;
-  /** The host of its leader has failed. */
+  /** True if the host of the replica's leader has failed. */
   readonly gone: boolean;
 }
 
 /**
- * Hosts that share shards send each other a pulse every fifth of an election timeout. It is a sign of life, with a
+ * Hosts that share shards send each other a pulse every fifth of an election timeout. A pulse is a sign of life, with a
  * digest of the quiesced shards that the sender leads and that have a member on the receiver. These events wake
  * quiesced shards:
  * - silence: nothing arrived from a host for an election timeout. Shards that it leads hold an election; shards led
  *   here send heartbeats.
  * - restart: a host has a new incarnation, or another host has taken its place. Same effect as silence, but without the
  *   wait.
- * - difference: the digest does not match the receiver's quiesced shards. The two hosts exchange the rows that differ,
- *   and only those shards wake.
+ * - difference: the digest does not match the receiver's quiesced shards. The two hosts exchange the records of the
+ *   shards that differ, and only those shards wake.
  * - return: a host is back, and shards here quiesced without it.
  *
  * A host that sends no pulses of its own answers those that it receives (`UNWATCHED`). Otherwise nobody would notice a
  * member that has yet to start, or that does not know the other members yet.
  *
- * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wakes are queued, with a limit per
- * turn.
+ * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wakes are queued, and each pass of
+ * the engine handles a limited number of them.
  */
 export class HostWatch {
   readonly #transport: Pick<Transport, "pulse" | "hostAt">;
   readonly #table: HostTable;
   readonly #received: { readonly host: KnownHost; readonly pulse: HostPulse }[] = [];
-  /** Hosts that sent a digest, although this host knows of no shard that the two share. */
+  /**
+   * Hosts that sent a digest of their quiesced shards, although this host knows of no shard that it shares with them.
+   */
   readonly #strangers = new Set<HostId>();
   #wakes: Wake[] = [];
   #sequence = 0;
@@ -88,14 +91,17 @@ export class HostWatch {
     return this.#stalledMs;
   }
 
-  /** True if the host watch needs a turn. */
+  /** True if received pulses or queued wake-ups are waiting for the engine's next turn. */
   get pending(): boolean {
     return this.#received.length > 0 || this.#strangers.size > 0 || this.#wakes.length > 0;
   }
 
   // Replicas.
 
-  /** Updates the rows. Must follow every turn of a replica, and its end. */
+  /**
+   * Records the replica's current members, and whether it is quiesced. Must be called each time that the engine has
+   * processed the replica, and when the replica ends.
+   */
   track(replica: WatchedReplica): void {
     const { watched, serving } = replica;
     const membership = serving ? replica.raft.membership : NO_MEMBERS;
@@ -123,9 +129,9 @@ export class HostWatch {
   }
 
   /**
-   * Tells a quiesced replica when it was last in contact with its peers, from the contacts of their hosts. Must precede
-   * any input that may wake the replica. A follower's contact with its leader is the last time at which the digest of
-   * the leader's host matched.
+   * Tells a quiesced replica when it was last in contact with its peers, based on the last contact with their hosts.
+   * Must precede any input that may wake the replica. For a follower, the contact with its leader is the last time at
+   * which the leader's host confirmed, with a matching digest, that the shard is still quiesced.
    */
   inform(replica: WatchedReplica): void {
     const { raft, watched, shardId } = replica;
@@ -218,7 +224,7 @@ export class HostWatch {
 
   // Hosts.
 
-  /** Called when a frame or a handshake of this host arrives. */
+  /** Records contact with another host. Called when a frame or a handshake arrives from it. */
   heard(from: Hello, nowMs: TimeMs): void {
     this.#table.heard(from, nowMs);
   }
@@ -240,7 +246,10 @@ export class HostWatch {
     return new Set(links.map(({ target }) => target));
   }
 
-  /** Accepts a pulse. It is evaluated after the turn that handles the messages which arrived before it. */
+  /**
+   * Queues a pulse (a liveness message) from another host. It is evaluated only after the engine has handled the
+   * messages that arrived before it.
+   */
   pulse(from: Hello, pulse: HostPulse, nowMs: TimeMs): void {
     const host = this.#table.heard(from, nowMs);
     if (host !== undefined) this.#received.push({ host, pulse });
@@ -248,8 +257,8 @@ export class HostWatch {
   }
 
   /**
-   * Sends pulses and checks for silent hosts; after a stall of this process none counts as silent. Returns true if the
-   * transport must be flushed.
+   * Sends pulses (liveness messages) to the other hosts, and wakes the shards of hosts that have fallen silent. After a
+   * stall of this process no host counts as silent. Returns true if the transport must be flushed.
    */
   tick(nowMs: TimeMs, stalled: boolean): boolean {
     const intervalMs = this.#shortestTimeoutMs / PULSES_PER_TIMEOUT;
@@ -277,15 +286,18 @@ export class HostWatch {
   }
 
   /**
-   * The host is silent, was restarted, or was replaced by another one. Wakes the quiesced shards that it shares with
-   * this host.
+   * Wakes all quiesced shards that this host shares with `host`, because `host` is silent, was restarted or was
+   * replaced.
    */
   #wakeAll(host: KnownHost): void {
     for (const replica of host.followed.owners()) this.#wake(replica, true);
     for (const replica of host.led.owners()) this.#wake(replica, false);
   }
 
-  /** Wakes the shards that quiesced without this host: its member may lack entries, or may have lost its data. */
+  /**
+   * Wakes the shards that quiesced while `host` was silent: their member there may lack entries, or may have lost its
+   * data.
+   */
   #wakeLeft(host: KnownHost): void {
     for (const link of host.links) for (const replica of link.left) this.#wake(replica, false);
   }
@@ -298,7 +310,7 @@ export class HostWatch {
 
   // Turns.
 
-  /** Before a turn: wakes the next replicas in the queue. */
+  /** Wakes a limited number of the replicas that are queued to be woken. Called before each turn of the engine. */
   wakeSome(nowMs: TimeMs): void {
     if (this.#wakes.length === 0) return;
     for (const { replica, gone } of this.#wakes.splice(0, LIMITS.restWakesPerTurnMax)) {
@@ -314,11 +326,11 @@ export class HostWatch {
   }
 
   /**
-   * After a turn, when the rows are up to date: evaluates the pulses that arrived. Returns true if the transport must
-   * be flushed.
+   * Evaluates the pulses that have arrived. Called after each turn of the engine, when the records of quiesced shards
+   * are up to date. Returns true if the transport must be flushed.
    */
   settlePulses(nowMs: TimeMs): boolean {
-    // Most turns have no pulses, and clearing a Set allocates a new table.
+    // Return early, because most calls have no pulses and clearing a Set allocates a new table.
     if (this.#received.length === 0 && this.#strangers.size === 0) return false;
     this.#answered = false;
     for (const hostId of this.#strangers) this.#send(hostId, UNWATCHED);

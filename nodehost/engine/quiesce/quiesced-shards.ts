@@ -1,7 +1,8 @@
 /**
- * The quiesced shards that two hosts share, with a digest that is cheap to maintain: the hashes of a row are added when
- * its shard quiesces and subtracted when it wakes. If the sums of two sets are equal so are the sets, except with a
- * probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
+ * The set of quiesced shards that two hosts share, one record (`RestRow`) per shard, with a digest that is cheap to
+ * maintain. The shards are hashed into groups, and the digest has two sums per group. The hashes of a record are added
+ * when its shard quiesces and subtracted when it wakes. If the sums of two sets are equal so are the sets, except with
+ * a probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
  */
 import { mix32 } from "../../../shared/codec/mix.js";
 import { PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
@@ -30,7 +31,9 @@ function sameRow(a: RestRow, b: RestRow): boolean {
   return a.term === b.term && a.leaderId === b.leaderId && a.memberId === b.memberId;
 }
 
-/** A row, its owner, and the sequence of the first digest that contains it. */
+/**
+ * The record of a quiesced shard, its replica (`owner`), and the sequence number of the first digest that covers it.
+ */
 interface Held<T> {
   readonly row: RestRow;
   readonly owner: T;
@@ -38,7 +41,7 @@ interface Held<T> {
 }
 
 export class RestRows<T> {
-  /** The sums as a digest contains them. */
+  /** The digest of this set: two sums of hashes for each group of shards. */
   readonly sums = new Uint32Array(2 * PULSE_GROUPS);
   readonly #held = new Map<ShardId, Held<T>>();
 
@@ -46,7 +49,7 @@ export class RestRows<T> {
     return this.#held.size;
   }
 
-  /** `since` is the sequence of the first digest that contains the row. */
+  /** Adds the record of a quiesced shard. `since` is the sequence number of the first digest that covers it. */
   add(row: RestRow, owner: T, since: number): void {
     this.delete(row.shardId);
     this.#held.set(row.shardId, { row, owner, since });
@@ -72,7 +75,7 @@ export class RestRows<T> {
     return [...this.#held.values()].map((held) => held.owner);
   }
 
-  /** Bit n of the result is set if group n differs from the digest. */
+  /** Compares this set with another host's digest. Bit n of the result is set if the shards of group n differ. */
   differs(sums: Uint32Array): number {
     let groups = 0;
     for (let group = 0; group < PULSE_GROUPS; group++) {
@@ -88,13 +91,16 @@ export class RestRows<T> {
     return rows;
   }
 
-  /** Owner of exactly this row; undefined if there is none. */
+  /** Returns the owner of the record with exactly this shard, term, leader and member; undefined if there is none. */
   ownerOf(row: RestRow): T | undefined {
     const held = this.#held.get(row.shardId);
     return held !== undefined && sameRow(held.row, row) ? held.owner : undefined;
   }
 
-  /** Owners of the rows in `groups` that `rows` lacks, although digest `sequence` contained them. */
+  /**
+   * Returns the owners of the records that are missing from the other host's list `rows`. Considers only the groups in
+   * the bit mask `groups`, and only records that the digest numbered `sequence` already covered.
+   */
   missingFrom(rows: readonly RestRow[], groups: number, sequence: number): T[] {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));
     const missing: T[] = [];

@@ -1,4 +1,6 @@
-/** The open leadership transfer of one replica (one at a time), and the choice of a target if the caller named none. */
+/**
+ * Tracks the pending leadership transfer of one replica (one at a time), and chooses a target if the caller named none.
+ */
 import { OpError } from "../../../shared/errors.js";
 import type { Index, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { quorumSize } from "../../../shared/types/membership.js";
@@ -22,7 +24,9 @@ export class PendingTransfers {
     return undefined;
   }
 
-  /** Called in the turn, after all earlier requests. */
+  /**
+   * Passes the queued transfer to the Raft core. The replica calls this after it has passed on all earlier requests.
+   */
   begin(raft: RaftCore, nowMs: TimeMs): void {
     if (this.#open === undefined || this.#open.begun) return;
     const { request, target } = this.#open;
@@ -72,7 +76,7 @@ export function notLeaderError({ leaderId }: RaftCore): OpError {
   return new OpError("DL_ERR_NOT_LEADER", leaderId === 0 ? "no leader is known" : `replica ${leaderId} leads`);
 }
 
-/** The outcome is certain only if the target never got TimeoutNow. */
+/** Returns the error for an aborted transfer. Its outcome is certain only if the target was never sent TimeoutNow. */
 function abortError({ target, reason, asked }: TransferResult): OpError {
   if (reason === "targetRemoved") return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is no longer a voter`);
   if (reason === "leadsAgain") return new OpError("DL_ERR_REJECTED", "this replica was elected again");
@@ -84,7 +88,7 @@ function abortError({ target, reason, asked }: TransferResult): OpError {
 export interface TargetChoice {
   /** Members that were already tried. */
   readonly tried?: ReadonlySet<ReplicaId>;
-  /** Only members on these hosts. */
+  /** If set, only members on these hosts are considered. */
   readonly among?: ReadonlySet<string>;
   /** Orders the hosts of members that are equally caught up. A negative result prefers the first host. */
   readonly compare?: (a: Target, b: Target) => number;
@@ -106,7 +110,10 @@ export function bestTarget(status: RaftStatus, choice: TargetChoice = {}): Repli
   return candidates[0]?.replicaId;
 }
 
-/** True if the other members can commit without this leader: a quorum of them is in contact and holds `index`. */
+/**
+ * True if the other members can commit without this leader: a quorum of them is in contact and has the log up to
+ * `index`.
+ */
 export function hasQuorumOfPeers({ peers, membership }: RaftStatus, index: Index): boolean {
   const votes = (id: ReplicaId): boolean => membership.voters.has(id) || membership.witnesses.has(id);
   const able = peers.filter(({ replicaId, active, match }) => active && match >= index && votes(replicaId));

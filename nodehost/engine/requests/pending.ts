@@ -12,7 +12,10 @@ import type { SessionRefusal } from "../../../shared/types/session.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type RequestCode, type RequestResult, type RequestState, timeoutError } from "./requests.js";
 
-/** Takes over `count` commands of a request that were not appended, from `sequence` on. Returns false to decline. */
+/**
+ * Offers `count` commands of a request, from `sequence` on, that were not appended. Returns true if the callee keeps
+ * them to submit them again, and false if they must fail.
+ */
 type Keep = (request: RequestState, sequence: number, count: number) => boolean;
 
 /** Open proposals by sequence. A batch has one slot per command. */
@@ -20,13 +23,16 @@ export class PendingProposals {
   #slots: (RequestState | undefined)[] = [];
   /** Position in the array of the first slot that may be open. */
   #head = 0;
-  /** Sequence of slots[head]. */
+  /** Sequence number of the command in `#slots[#head]`. */
   #firstSequence: number;
   #nextSequence: number;
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;
   /** Sequence after the last command whose request waits for its commit. */
   #notifyBefore = 0;
-  /** Sequence of the last applied command whose request awaits transfers. No earlier command may be submitted again. */
+  /**
+   * Sequence number of the last applied command whose request has `awaitsTransfer` set. An earlier command must not be
+   * submitted again after a leadership transfer, because it would be applied out of order.
+   */
   lastOrdered = 0;
 
   /** `first` is the sequence of the first command. */
@@ -54,7 +60,7 @@ export class PendingProposals {
     return this.#earliestMs;
   }
 
-  /** True if the core holds a command that it may still drop, and that would then be submitted again. */
+  /** True if a pending command would be submitted again should the Raft core still drop it. */
   get hasResubmittable(): boolean {
     return this.#slots.some((request) => request?.resubmittable !== undefined);
   }
@@ -76,7 +82,7 @@ export class PendingProposals {
     if (ahead >= 0) this.#slots[this.#head + ahead]?.commit(index);
   }
 
-  /** A command of this replica was applied. Ignored if its request has already ended. */
+  /** Passes the result of an applied command to its request. Does nothing if the request has already ended. */
   arrive(sequence: number, index: Index, result: Result): void {
     const request = this.#take(sequence);
     if (request === undefined) return;
@@ -84,7 +90,7 @@ export class PendingProposals {
     request.arrive(sequence - request.firstSequence, index, result);
   }
 
-  /** Ends commands that were certainly not appended, unless `keep` takes them over. */
+  /** Fails commands that were certainly not appended, unless `keep` retains them to be submitted again. */
   drop(firstSequence: number, count: number, error: OpError, keep?: Keep): void {
     const commands = new Map<RequestState, { readonly sequence: number; count: number }>();
     // The range may begin long before the first open command. Only check those that can be open.
@@ -125,7 +131,8 @@ export class PendingProposals {
   expire(nowMs: TimeMs): void {
     if (nowMs < this.#earliestMs) return;
     let earliest = Number.POSITIVE_INFINITY;
-    // All requests share one error: under overload many expire together, and an error costs more than a command.
+    // All requests share one error: under overload many expire together, and creating an error costs more than running
+    // a command.
     let error: OpError | undefined;
     for (let i = this.#head; i < this.#slots.length; i++) {
       const request = this.#slots[i];
@@ -144,7 +151,7 @@ export class PendingProposals {
     this.#advance();
   }
 
-  /** A batch appears once for each of its commands. */
+  /** Returns the pending requests. A batch request appears once for each of its commands. */
   open(): RequestState[] {
     return this.#slots.filter((request) => request !== undefined);
   }
@@ -239,7 +246,9 @@ export class PendingReads {
     if (deadlineMs < this.#earliestMs) this.#earliestMs = deadlineMs;
   }
 
-  /** Puts all queued reads into one batch. Returns the sequence of its ReadIndex key, 0 if there are no reads. */
+  /**
+   * Puts all queued reads into one batch. Returns the sequence number for its ReadIndex key, 0 if there are no reads.
+   */
   takeBatch(nowMs: TimeMs): number {
     if (this.#queue.length === 0) return 0;
     const sequence = this.#nextSequence++;
@@ -249,7 +258,7 @@ export class PendingReads {
     return sequence;
   }
 
-  /** The reads of the batch can be answered once `index` is applied. */
+  /** Records the read index of a batch. Its reads can be answered once `index` is applied. */
   confirm(sequence: number, index: Index): void {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
@@ -258,7 +267,10 @@ export class PendingReads {
     this.#waiting = pushed(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
   }
 
-  /** Fails the reads of the batch. With `isLeaderChange`, those that await transfers are queued again. */
+  /**
+   * Fails the reads of the batch. If `isLeaderChange` is true, the reads with `awaitsTransfer` are queued again
+   * instead.
+   */
   drop(sequence: number, error: OpError, isLeaderChange = false): void {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
@@ -269,7 +281,7 @@ export class PendingReads {
     this.#failEach(failed, "dropped", error);
   }
 
-  /** After the last batch, `clear` also frees the memory of the map. */
+  /** Removes a batch from `#asked`. After the last batch, `clear` also frees the memory of the map. */
   #forget(sequence: number): void {
     this.#asked.delete(sequence);
     if (this.#asked.size === 0) this.#asked.clear();
@@ -301,7 +313,8 @@ export class PendingReads {
   }
 
   /**
-   * Times out reads, and queues batches without a response again, under a new key. Returns true if any read is queued.
+   * Times out expired reads. Batches that got no response in time are queued again, to be requested under a new key.
+   * Returns true if any read is queued.
    */
   expire(nowMs: TimeMs): boolean {
     if (nowMs < this.deadlineMs) return false;

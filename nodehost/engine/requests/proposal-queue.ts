@@ -2,7 +2,8 @@
  * Queues the proposals of one replica until its next step, and packs them into blocks: in order, as large as allowed,
  * and each membership change in a block of its own.
  *
- * Invariant: the sequences of a block have no gaps, because a dropped block is reported as (first sequence, count).
+ * Invariant: the sequence numbers in a block have no gaps, because a dropped block is reported as (first sequence,
+ * count).
  */
 
 import type { OpError } from "../../../shared/errors.js";
@@ -15,7 +16,10 @@ import { compress, witnessError } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { QueuedProposal } from "./requests.js";
 
-/** A witness applies only membership changes, so it would never learn the outcome of any other proposal. */
+/**
+ * Returns an error if a witness is asked to propose anything but a membership change. A witness applies only membership
+ * changes, so it would never learn the outcome of any other proposal.
+ */
 export function witnessRefusal(config: FullReplicaConfig, type: EntryType): OpError | undefined {
   const answers = !config.isWitness || type === EntryType.ConfigChange;
   return answers ? undefined : witnessError(config.shardId, config.replicaId);

@@ -7,7 +7,7 @@ import type { Term } from "../../../shared/types/ids.js";
 
 interface Handed {
   readonly term: Term;
-  /** First sequence after the proposals of this term. */
+  /** The first sequence number after the proposals of this term. */
   end: number;
 }
 
@@ -17,14 +17,14 @@ export interface Lost {
 }
 
 /**
- * A proposal is appended in the term in which it was passed to the core, or never (raft/proposals.ts), and terms never
- * decrease along a log. Once this replica applies an entry of a later term, all earlier proposals without a result are
- * therefore in no log and never will be.
+ * Detects lost proposals. A proposal is appended in the term in which it was passed to the Raft core, or never
+ * (raft/proposals.ts), and terms never decrease along a log. Once this replica applies an entry of a later term, all
+ * earlier proposals without a result are therefore in no log and never will be.
  */
 export class ProposalTerms {
   /** Proposals below this sequence are resolved, or can no longer be resolved. */
   #from: number;
-  /** Terms with proposals that may still be open, oldest first. Nearly always one. */
+  /** The terms whose proposals may still be pending, oldest first. There is nearly always just one term. */
   #terms: readonly Handed[] = NONE;
 
   /** `first` is the sequence of the first proposal. */
@@ -32,7 +32,9 @@ export class ProposalTerms {
     this.#from = first;
   }
 
-  /** All proposals before `end` have been passed to the core, the newest ones in `term`. */
+  /**
+   * Records that all proposals before sequence number `end` were passed to the Raft core, the newest ones in `term`.
+   */
   note(term: Term, end: number): void {
     const last = this.#terms.at(-1);
     if (last?.term === term) last.end = end;

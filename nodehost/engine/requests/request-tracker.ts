@@ -1,13 +1,13 @@
 /**
- * Holds this replica's open requests, passes them to the Raft core, and completes them from the core's output:
+ * Tracks this replica's pending requests, passes them to the Raft core, and completes them from the core's output:
  * committed, read index confirmed, or dropped. Also samples their latency. A replica without requests has no tracker.
  *
- * Requests of embedded callers survive a leader transfer: they wait here, and go to the next leader. Remote callers and the
- * object layer retry by themselves, so their requests are dropped.
+ * Requests of callers in this process survive a leader transfer: they wait here, and go to the next leader. Remote
+ * callers and the object layer retry by themselves, so their requests are dropped.
  *
  * Invariants:
  * - Only request keys with this replica id and this incarnation count as the replica's own.
- * - A proposal is submitted again only if it was certainly not appended, and never after a later one.
+ * - A proposal is submitted again only if it was certainly not appended, and never after a later proposal.
  * - A proposal with a `leaderTerm` reaches the core at most once, and only while this replica leads in that term.
  */
 
@@ -31,7 +31,10 @@ import { ProposalTerms } from "./proposal-terms.js";
 import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
 import { WaitingProposals } from "./waiting-proposals.js";
 
-/** Waiting requests are checked in every step of the replica, and otherwise this often per election timeout. */
+/**
+ * How often per election timeout the requests that wait for a leadership transfer are checked, in addition to the check
+ * in every `step` of the replica.
+ */
 const CHECKS_PER_ELECTION_TIMEOUT = 10;
 
 export interface RequestOwner {
@@ -51,9 +54,12 @@ interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit"
   readonly env: Pick<ReplicaPorts["env"], "now">;
 }
 
-/** The counters that carry over from one tracker of a replica to the next. */
+/** The counters that a replica keeps when it frees its idle `RequestTracker`, and passes to the next tracker. */
 export interface RequestCounts {
-  /** Higher than every sequence that was used, so that a late result completes no other request. */
+  /**
+   * The next request sequence number. It is higher than every number used so far, so that a late result cannot complete
+   * a different request.
+   */
   readonly nextSequence: number;
   /** Requests that the core dropped since the replica was started. */
   readonly droppedProposals: number;
@@ -72,7 +78,10 @@ export const NO_REQUESTS: RequestCounts = {
 /** The fixed cost of applying a command, expressed as an equivalent number of bytes. */
 const COMMAND_BYTES = 1024;
 
-/** The size that commands count for in their replica's log window. */
+/**
+ * The size with which `count` commands of `bytes` in total are counted in the replica's admission control
+ * (`LogWindow`).
+ */
 export function sizeInLog(count: number, bytes: number): number {
   return count * COMMAND_BYTES + bytes;
 }
@@ -82,7 +91,10 @@ export class RequestTracker implements RequestCounts {
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
   readonly leading: LeaderRequests;
-  /** Measures commands from their proposal until they are applied, even if their requests have timed out before. */
+  /**
+   * Admission control for this replica's log. It times commands from their proposal until they are applied, even if
+   * their requests time out earlier.
+   */
   readonly window = new LogWindow();
   droppedProposals: number;
   droppedReads: number;
@@ -91,9 +103,9 @@ export class RequestTracker implements RequestCounts {
   readonly #meter: OverloadMeter;
   readonly #probe: LatencyProbe;
   readonly #handed: ProposalTerms;
-  /** The sequence of the last own entry that was applied. */
+  /** The sequence number of the last applied entry that this replica proposed. */
   #lastApplied = 0;
-  /** Undefined until a proposal has to wait for a leader transfer. */
+  /** The proposals that wait for a leadership transfer to end. Created when the first proposal has to wait. */
   #waiting: WaitingProposals | undefined;
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
@@ -152,7 +164,10 @@ export class RequestTracker implements RequestCounts {
     this.#waiting?.expire(nowMs);
   }
 
-  /** Ends the proposals that wait for a leader transfer. Unlike the other open ones, they are known to have no effect. */
+  /**
+   * Fails the proposals that wait for a leadership transfer. Unlike other pending proposals, they are known to have no
+   * effect.
+   */
   dropWaiting(error: OpError): void {
     this.#areReadsWaiting = false;
     this.#waiting?.dropAll(error);
@@ -183,7 +198,7 @@ export class RequestTracker implements RequestCounts {
 
   /** The reason for refusing these commands regardless of the load, or undefined. */
   refusal(commands: readonly Uint8Array[]): OpError | undefined {
-    // As with reads, the first proposal of the queue has passed this check.
+    // Skip this check if proposals are already queued, because the first of them has passed it.
     const missing = this.queue.waits ? undefined : this.#dataMissing;
     if (missing !== undefined) return missing;
     for (const { length } of commands) {
@@ -214,8 +229,9 @@ export class RequestTracker implements RequestCounts {
   }
 
   /**
-   * A new member knows its leader before it has any data, and could only answer when the data has arrived. Other members can
-   * answer immediately, so the client should try one of them.
+   * The error for requests to a new member that has no data yet, or undefined. Such a member knows its leader, but
+   * could only answer when the data has arrived. Other members can answer immediately, so the client should try one of
+   * them.
    */
   get #dataMissing(): OpError | undefined {
     const { raft, replicaId } = this.#owner;
@@ -237,7 +253,10 @@ export class RequestTracker implements RequestCounts {
     );
   }
 
-  /** The last check before the core gets a proposal. */
+  /**
+   * The last check before the Raft core gets a proposal. Returns false if the proposal was rejected because its
+   * `leaderTerm` has ended, or must wait for a leadership transfer.
+   */
   #admit(proposal: QueuedProposal, mustWait: boolean): boolean {
     const { request, firstSequence, commands } = proposal;
     const { raft } = this.#owner;
@@ -280,10 +299,12 @@ export class RequestTracker implements RequestCounts {
     if (this.#waiting === undefined || this.#waiting.count === 0 || !this.#mayResubmit(nowMs)) return;
     for (const { proposal, sequence, count } of this.#waiting.takeAll()) {
       const { request } = proposal;
-      // A transfer that was abandoned between two forwarded proposals has refused only the first. Keeping the order
-      // matters more than this call: a barrier promises that nothing from before it is applied later.
+      // If a leadership transfer was aborted between two forwarded proposals, the leader refused only the first, and
+      // the second may be applied already. The first must then fail, because order matters more than this call: a
+      // barrier guarantees that no earlier proposal is applied after it.
       const isOvertaken = sequence < this.proposals.lastOrdered;
-      // The rest of a batch may follow only if its first commands are known to be applied; see `skipped`.
+      // The remaining commands of a batch may be submitted only if its first commands are known to be applied. That is
+      // unknown after a snapshot has replaced them (see `skipped`).
       const mayHaveGap = count < request.count && request.resubmittable === undefined;
       if (isOvertaken || mayHaveGap) request.drop(count, dropError("leaderChanged"));
       else if (raft.leaderId === 0) this.#dropLeaderless(request, count);
@@ -340,7 +361,7 @@ export class RequestTracker implements RequestCounts {
     this.#owner.raft.readIndex(this.key(sequence), this.#ports.env.now());
   }
 
-  /** Called when the state machine has applied the command. */
+  /** Called when the state machine has applied the command with this sequence number. */
   answered(sequence: number): void {
     this.#probe.answered(sequence);
     this.#lastApplied = sequence;
@@ -351,7 +372,10 @@ export class RequestTracker implements RequestCounts {
     this.#lastApplied = sequence;
   }
 
-  /** Called after entries were applied. See `LogWindow.leave`. */
+  /**
+   * Tells the log's admission control which entries are now applied. Returns true if waiting commands should try again
+   * (see `LogWindow.leave`).
+   */
   measureWindow(flushMs: number): boolean {
     return this.window.leave(this.#lastApplied, this.#ports.env.now, flushMs);
   }
@@ -363,7 +387,10 @@ export class RequestTracker implements RequestCounts {
     tellCommitted(blocks, proposals, (key) => this.isOwn(key));
   }
 
-  /** An entry of `term` was applied, and with it all earlier entries. */
+  /**
+   * Called when an entry of `term` was applied. Proposals of earlier terms that still have no result are lost, so they
+   * fail or wait to be submitted again.
+   */
   applied(term: Term): void {
     const lost = this.#handed.applied(term);
     if (lost === undefined) return;
@@ -375,7 +402,7 @@ export class RequestTracker implements RequestCounts {
   skipped(): void {
     this.#handed.skipped();
     this.window.forget(0, Number.POSITIVE_INFINITY);
-    // Their outcome may never be known, so later proposals must not wait for it.
+    // The outcome of the pending proposals may never be known, so later proposals must not wait for it.
     for (const request of this.proposals.open()) request.resubmittable = undefined;
   }
 

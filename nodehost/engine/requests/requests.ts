@@ -9,7 +9,10 @@ import type { Index, ReplicaId, Term, TimeMs } from "../../../shared/types/ids.j
 import type { DropReason } from "../../raft/types.js";
 import type { Result } from "../../rsm/state-machine.js";
 
-/** The result codes of Dragonboat. After `timeout` and `terminated` the request may still take effect. */
+/**
+ * How a request ended. The codes are those of the Dragonboat Raft library. After `timeout` and `terminated` the request
+ * may still take effect.
+ */
 export type RequestCode = "completed" | "committed" | "rejected" | "dropped" | "timeout" | "terminated" | "aborted";
 
 /** Outcome of a request. `error` is set unless the request completed, and says what is known about its effect. */
@@ -45,7 +48,7 @@ export interface QueuedProposal {
   readonly type: EntryType;
   readonly firstSequence: number;
   readonly commands: readonly Uint8Array[];
-  /** Only allowed with a single command. */
+  /** The client session of the proposal. Only allowed with a single command. */
   readonly session?: EntrySession | undefined;
 }
 
@@ -58,33 +61,35 @@ export class RequestState {
   readonly deadlineMs: TimeMs;
   /** Number of commands in a batch; 1 for all other requests. */
   readonly count: number;
-  /** @internal The time from its start to its deadline. */
+  /** @internal The time from the start of the request to its deadline. */
   timeoutMs = 0;
   /** @internal Set when the request is passed to the Raft core. From then on the outcome of an abort is unknown. */
   handedOver = false;
-  /** @internal Sequence of its first command; set by PendingProposals. */
+  /** @internal Sequence number of the request's first command; set by PendingProposals. */
   firstSequence = 0;
   /**
-   * @internal An earlier attempt under the same session series ended with an unknown outcome. A refusal of this attempt
-   * does not show whether the earlier one was applied.
+   * @internal True if this request retries a proposal of a client session whose earlier attempt ended with an unknown
+   * outcome. A refusal of this attempt does not show whether the earlier attempt was applied.
    */
   repeats = false;
-  /** @internal `commit` must be called for its commands, also on a host without `notifyCommit`. */
+  /** @internal If true, `commit` is called for the request's commands even if the host option `notifyCommit` is off. */
   notifyCommit = false;
-  /** @internal The caller can turn to another host, so a stalled replica does not keep it waiting. */
+  /**
+   * @internal True if the caller can retry on another host, so that a stalled replica fails the request immediately.
+   */
   isRemote = false;
-  /** @internal The request waits for the end of a leader transfer instead of failing. */
+  /** @internal If true, the request waits for the end of a leadership transfer instead of failing. */
   awaitsTransfer = false;
-  /** @internal The proposal is appended only by this replica, as the leader of this term. 0 allows any leader. */
+  /** @internal If not 0, the proposal is appended only while this replica is the leader of this term. */
   leaderTerm: Term = 0;
-  /** @internal Kept while the request is open, if it may have to be submitted again. */
+  /** @internal The proposal, kept while the request is pending if it may have to be submitted again to a new leader. */
   resubmittable: QueuedProposal | undefined;
-  /** @internal See `ProposalOptions`. */
+  /** @internal True if the caller has made sure that the command adds no data. See `ProposalOptions`. */
   onlyDeletes = false;
   /** @internal If set, the promises of a refused request resolve only after this promise does (api/refusal-pace.ts). */
   toldAfter: Promise<void> | undefined;
   #outcome: RequestResult | undefined;
-  /** A list only if there are several listeners, which is rare. */
+  /** The `onSettled` listeners. An array only if there are several, which is rare. */
   #waiting: Listener | Listener[] | undefined;
   #promise: Promise<RequestResult> | undefined;
   #committedPromise: Promise<RequestResult> | undefined;
@@ -136,7 +141,7 @@ export class RequestState {
     else void this.toldAfter.then(() => this.onSettled(resolve));
   }
 
-  /** @internal One of its commands was committed. */
+  /** @internal Records that one of the request's commands was committed. */
   commit(index: Index): void {
     this.#committedCount += 1;
     if (this.#committedCount < this.count) return;
@@ -156,7 +161,7 @@ export class RequestState {
     else waiting.push(call);
   }
 
-  /** @internal One of its commands was applied. The last one completes the request. */
+  /** @internal Records the result of one applied command. The last command completes the request. */
   arrive(ordinal: number, index: Index, result: Result): void {
     if (this.#outcome !== undefined) return;
     if (this.kind !== "proposeBatch") {
@@ -181,14 +186,14 @@ export class RequestState {
     return true;
   }
 
-  /** @internal As `settle`. */
+  /** @internal Ends the request with an error. Returns false if it had already ended. */
   fail(code: RequestCode, error: OpError): boolean {
     return this.settle({ code, error, index: 0 });
   }
 
   /**
-   * @internal `commands` of its commands were certainly not appended. If that is only a part of a batch, the rest may
-   * be in the log, so the outcome is unknown.
+   * @internal Fails the request because this number of its commands were certainly not appended. If that is only a part
+   * of a batch, the other commands may be in the log, so the outcome is unknown.
    */
   drop(commands: number, error: OpError): boolean {
     if (commands === this.count) return this.fail("dropped", error);

@@ -1,10 +1,10 @@
 /**
- * The proposals of embedded callers that wait for the end of a leader transfer. Some have not been passed to the Raft
- * core yet, and others came back from it.
+ * The proposals of callers in this process that wait for the end of a leader transfer. Some have not been passed to the
+ * Raft core yet, and others were passed to it and dropped.
  *
  * Invariants:
- * - The commands here are in no log, and never will be under their former sequences. Submitting them again cannot apply
- *   them twice.
+ * - The commands here are in no log, and never will be under their former sequence numbers. Submitting them again
+ *   cannot apply them twice.
  * - Proposals leave in the order in which they were made.
  */
 import type { OpError } from "../../../shared/errors.js";
@@ -52,7 +52,7 @@ export class WaitingProposals {
     entry.sequence = Math.min(entry.sequence, sequence);
     entry.count += count;
     this.#count += count;
-    // None of its commands is in a log, so canceling the request is once more certain to have no effect on the shard.
+    // None of the request's commands is in a log, so canceling it is again certain to have no effect on the shard.
     if (entry.count === request.count) request.handedOver = false;
   }
 
@@ -66,7 +66,10 @@ export class WaitingProposals {
     return open.sort((a, b) => a.sequence - b.sequence);
   }
 
-  /** A proposal that times out here was not appended, so it ends as dropped and not with an unknown outcome. */
+  /**
+   * Fails the proposals whose deadline has passed. They were not appended, so they end as dropped and not with an
+   * unknown outcome.
+   */
   expire(nowMs: TimeMs): void {
     if (nowMs < this.#deadlineMs) return;
     this.#deadlineMs = Number.POSITIVE_INFINITY;

@@ -1,6 +1,6 @@
 /**
- * Keeps the entries that the receivers of snapshots need afterwards. Without them a receiver would need another
- * snapshot, and a shard under steady writes might never be repaired.
+ * Keeps log compaction from removing the entries that follow a snapshot which is sent to another member. Without them a
+ * receiver would need another snapshot, and a shard under steady writes might never be repaired.
  *
  * Invariant: the log is kept for a receiver while its snapshot is sent, and afterwards as long as its lag shrinks,
  * until it has caught up. The owner calls `clear` before the retained entries would make the log refuse a write.
@@ -14,11 +14,11 @@ const GAIN_TIMEOUTS = 20;
 interface Pin {
   /** The receiver has or gets all entries up to this one. */
   index: Index;
-  /** The deadline for reducing its lag; Infinity while its snapshot is sent. */
+  /** The deadline by which the receiver must have reduced its lag; Infinity while its snapshot is being sent. */
   untilMs: TimeMs;
-  /** The number of entries that it lacked when that time was set. */
+  /** The number of entries that the receiver lacked when `untilMs` was set. */
   gap: number;
-  /** The end of the log at some moment after the snapshot was sent. */
+  /** The current catch-up round: the last index of the log at `beganMs`, which the receiver has to reach. */
   round?: { readonly last: Index; readonly beganMs: TimeMs };
 }
 
@@ -43,12 +43,12 @@ export class LogPins {
     return false;
   }
 
-  /** A snapshot at this index is being sent. */
+  /** Starts retaining the entries after `index`, because a snapshot at that index is being sent to `to`. */
   sending(to: ReplicaId, index: Index): void {
     this.#pins.set(to, { index, untilMs: Number.POSITIVE_INFINITY, gap: 0 });
   }
 
-  /** The stream has turned out to be of a later index. */
+  /** Updates the index for `to`. The opened snapshot stream may be at a later index than `sending` was told. */
   advance(to: ReplicaId, index: Index): void {
     const pin = this.#pins.get(to);
     if (pin !== undefined) pin.index = index;

@@ -1,6 +1,6 @@
 /**
  * Sends the snapshots of one replica: the newest snapshot file or, for an on-disk state machine, a stream that the
- * machine writes while it is read. log-pins.ts keeps the entries that the receiver needs after it.
+ * state machine writes while it is read. log-pins.ts keeps the entries that the receiver needs after the snapshot.
  */
 
 import type { Env } from "../../../shared/env/env.js";
@@ -19,7 +19,10 @@ import type { ReplicaPorts } from "../common/ports.js";
 import { isBusy } from "../common/send-slots.js";
 import { LogPins } from "./log-pins.js";
 
-/** Longest pause after a receiver had no disk space, in election timeouts. It also delays the receiver's recovery. */
+/**
+ * The longest pause before sending again to a receiver that had no disk space, in election timeouts. The pause also
+ * delays the receiver's recovery.
+ */
 const NO_ROOM_TIMEOUTS_MAX = 8;
 
 /** The part of a replica that its snapshots need. */
@@ -28,25 +31,25 @@ export interface SnapshotOwner extends ReplicaKey {
   readonly raft: RaftCore;
   readonly rsm: ReplicaStateMachine;
   readonly working: boolean;
-  /** Adds the replica to the next turn. */
+  /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(): void;
 }
 
 interface Sending {
   index: Index;
-  /** 0 if unknown. */
+  /** Size of the snapshot; 0 if unknown. */
   totalBytes: number;
   readonly meter: SnapshotTransferMeter;
 }
 
-/** The receiver had no disk space for the last snapshots, or the state machine is damaged. */
+/** A pause in sending snapshots to one receiver, because it had no disk space or the local state machine is damaged. */
 interface Backoff {
   readonly timeouts: number;
   readonly untilMs: TimeMs;
 }
 
 interface Source extends Omit<SnapshotStream, "chunks"> {
-  /** A file can be read again from any position. */
+  /** The snapshot's bytes: a stream or, for a file, a range that can be read again from any position. */
   readonly chunks: AsyncIterable<Uint8Array> | SnapshotRange;
 }
 
@@ -123,7 +126,7 @@ export class SnapshotOutbox {
         const isFull = isOpError(error) && error.code === "DL_ERR_DISK_FULL";
         if (isFull || damage !== undefined) this.#backOff(to, backoff);
         this.#failed(to, sending.index, error);
-        // An on-disk machine streams its own data, and no file.
+        // An on-disk state machine streams its own data, so the damage is not in a snapshot file.
         if (isDamage(error) && !onDisk) this.#damaged(newest, errorText(error));
       },
     );
@@ -214,7 +217,7 @@ export class SnapshotOutbox {
 export class SnapshotTransferMeter {
   readonly #now: Env["now"];
   #sentBytes = 0;
-  /** An interrupted transfer resumes from this position. */
+  /** The offset in the snapshot at which this transfer began. It is above 0 if an interrupted transfer was resumed. */
   #firstByte = 0;
   #beganMs: TimeMs;
 

@@ -1,6 +1,7 @@
 /**
- * The snapshots of one replica: creates them, records them in the log, removes older ones, and sends them to followers
- * that need them. Order of each snapshot: files synced and renamed → record durable in the log → older files removed.
+ * The snapshots of one replica: creates them, records them in the log, removes older snapshots, and sends them to
+ * followers that need them. Order of each snapshot: files synced and renamed → record durable in the log → older files
+ * removed.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -30,27 +31,27 @@ export interface SnapshotOptions {
 export class Snapshotter {
   readonly #replica: SnapshotOwner;
   readonly #ports: ReplicaPorts;
-  /** Both are created on demand, because an idle replica needs neither. */
+  /** This field and the next are created on demand, because an idle replica needs neither. */
   #cancel: AbortController | undefined;
   #outbox: SnapshotOutbox | undefined;
   #newest: SnapshotMeta | undefined;
-  /** Index of the newest snapshot of a leader that replaced the log, even if it is not restored yet. */
+  /** Index of the newest snapshot received from a leader that replaced the log, even if it is not restored yet. */
   #installedIndex: Index = 0;
   #saving = false;
   #nextAt: Index;
-  /** The applied index and the machine's `REPLAY_BYTES` when the last snapshot was begun or restored. */
+  /** The applied index and the value of `#replayBytes` when the last snapshot was begun or restored. */
   #markIndex: Index;
   #markBytes = 0;
-  /** The `enqueuedBytes` of the state machine at the same moment. */
+  /** The state machine's `enqueuedBytes` when the last snapshot was begun or restored. */
   #markEnqueuedBytes = 0;
-  /** The `REPLAY_BYTES` at which the log is next compared with the state. */
+  /** The value of `#replayBytes` at which `#isLogLong` next compares the size of the log with the size of the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
-   * Set when the log is first read. A reader's lag is a number of entries, so snapshots and compaction then ignore the
-   * log's size in bytes.
+   * Set by the first log query (requests/log-query.ts). A reader's lag is a number of entries, so snapshots and
+   * compaction then ignore the log's size in bytes.
    */
   hasLogReader = false;
-  /** Index of the last snapshot of a leader for which the disk had no space. */
+  /** Index of the last snapshot from a leader that was refused because the disk had no space for it. */
   refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
   #syncTimer: TimerHandle | undefined;
@@ -93,7 +94,8 @@ export class Snapshotter {
   applied(index: Index): void {
     if (this.#replica.rsm.onDisk) this.#syncTimer ??= this.#syncLater();
     this.#outbox?.pins.review();
-    // A snapshot could free no entries during a transfer, and the second one would remove the file that is being sent.
+    // Take no snapshot while one is being sent. A new snapshot could free no entries, and a second new snapshot would
+    // remove the file that is being sent.
     if (this.#saving || this.#outbox?.pins.isSending === true) return;
     if (index < this.#nextAt && !this.#isLogLong()) return;
     this.#nextAt = this.#schedule(index);
@@ -106,7 +108,7 @@ export class Snapshotter {
 
   /**
    * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2). An
-   * entry may have many commands or a large one, so `snapshotEntries` does not bound that. If the user has set
+   * entry may have many commands or one large command, so `snapshotEntries` does not bound that. If the user has set
    * `snapshotEntries`, only that setting applies.
    */
   #isLogLong(): boolean {
@@ -116,7 +118,7 @@ export class Snapshotter {
     // With jitter, so that shards which grow alike do not take their snapshots together.
     const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax;
-    // A snapshot that fails is not retried immediately.
+    // Move the threshold on now, so that a snapshot that fails is not retried immediately.
     this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
     return isLong;
   }
@@ -125,7 +127,10 @@ export class Snapshotter {
     return this.#replica.rsm.machine ?? {};
   }
 
-  /** 0 for custom state machines. */
+  /**
+   * The cost of replaying all commands applied so far, expressed as the size of a snapshot that would take equally long
+   * to load. 0 for custom state machines.
+   */
   get #replayBytes(): number {
     return this.#machine[REPLAY_BYTES]?.() ?? 0;
   }
@@ -134,7 +139,10 @@ export class Snapshotter {
     return Math.max(LIMITS.snapshotLogBytesMin, this.#machine[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
   }
 
-  /** Restarts the count of log bytes. Returns the mean `REPLAY_BYTES` of an entry since the last call. */
+  /**
+   * Restarts the count of log bytes since the last snapshot. Returns the mean replay cost of an entry since the last
+   * call, in bytes.
+   */
   #mark(): number {
     const [bytes, index] = [this.#replayBytes, this.#replica.rsm.applied];
     const entryBytes = (bytes - this.#markBytes) / Math.max(1, index - this.#markIndex);
@@ -146,7 +154,7 @@ export class Snapshotter {
 
   /**
    * Syncs an on-disk state machine regularly, so that a restart has little to apply again. With jitter, so that the
-   * machines of a host do not sync together, even if they were started together.
+   * state machines of a host do not sync together, even if they were started together.
    */
   #syncLater(): TimerHandle {
     const { timers, random } = this.#ports.env;
@@ -180,7 +188,10 @@ export class Snapshotter {
     });
   }
 
-  /** The snapshot file of an on-disk machine is small, but the sync before it is expensive. */
+  /**
+   * The cost of saving a snapshot, for the host's budget of concurrent saves. An on-disk state machine counts as big:
+   * its snapshot file is small, but the sync before it is expensive.
+   */
   get #saveCost(): number {
     const { small, unknown, big } = LIMITS.snapshotSaveCost;
     if (this.#replica.rsm.onDisk) return big;
@@ -212,12 +223,15 @@ export class Snapshotter {
     this.#request({}, true).catch((error: unknown) => this.#warn(error, "replacing a damaged snapshot failed"));
   }
 
-  /** Keeps no more entries for the receivers of snapshots, because the log is about to refuse writes. */
+  /** Stops retaining log entries for the receivers of snapshots. Called when the log is about to refuse writes. */
   unpin(why: string): void {
     this.#outbox?.pins.clear(why);
   }
 
-  /** Compacts this replica's log as far as possible, without the configured overhead, because the disk needs space. */
+  /**
+   * Compacts this replica's log as far as possible, without keeping `compactionOverhead` entries, because the disk
+   * needs space.
+   */
   async relieve(dropsOlder = false): Promise<void> {
     const newest = this.#newest;
     const pinned = newest === undefined ? 0 : this.#bound(newest.index + 1);
@@ -237,8 +251,8 @@ export class Snapshotter {
   }
 
   /**
-   * Removes the entries that the newest snapshot covers, except for the configured overhead. Resolves to the last
-   * removed index.
+   * Removes the entries that the newest snapshot covers, except for the last `compactionOverhead` entries. Resolves to
+   * the last removed index.
    */
   async compact(): Promise<Index> {
     const { config, raft, shardId, replicaId } = this.#replica;
@@ -264,13 +278,13 @@ export class Snapshotter {
     if (index > 0) this.#ports.events({ type: "logCompacted", shardId, replicaId, index });
   }
 
-  /** Must be called when the configuration has changed. */
+  /** Recomputes when the next automatic snapshot is due. Must be called when the configuration has changed. */
   reschedule(): void {
     this.#nextAt = this.#schedule(this.#newest?.index ?? 0);
     this.#replica.ready();
   }
 
-  /** The next append replaces the log with this snapshot from the leader. */
+  /** Records that the next append replaces the log with this snapshot from the leader. */
   installing(meta: SnapshotMeta): void {
     this.#installedIndex = Math.max(this.#installedIndex, meta.index);
   }
@@ -300,10 +314,11 @@ export class Snapshotter {
       await this.#prune(newest, 1, false);
     const entryBytes = this.#mark();
     const meta = await rsm.saveSnapshot(this.#signal, again);
-    // If the replica has stopped in the meantime, the record could reach the log after its next start, or after its
-    // removal.
+    // Do not record the snapshot if the replica has stopped in the meantime. The record could reach the log after the
+    // replica's next start, or after its removal.
     if (!this.#replica.working) throw new OpError("DL_ERR_SHARD_CLOSED", `shard ${shardId}`);
-    // A newer snapshot from the leader has replaced the log in the meantime, so this one cannot be recorded any more.
+    // If a newer snapshot from the leader has replaced the log in the meantime, this snapshot cannot be recorded any
+    // more.
     const oldest = this.#installedIndex + (again ? 0 : 1);
     if (meta.index < oldest) throw new OpError("DL_ERR_NO_SNAPSHOT", "the leader sent a newer one");
     const compactTo = this.#bound(Math.max(0, meta.index - this.#overheadOf(options, entryBytes)));
@@ -376,8 +391,8 @@ export class Snapshotter {
   }
 
   /**
-   * Index of the next automatic snapshot: 0.75 … 1.25 intervals after `from`, so that shards do not take theirs
-   * together.
+   * Returns the index of the next automatic snapshot: 0.75 to 1.25 times `snapshotEntries` after `from`. The jitter
+   * keeps shards from taking their snapshots at the same time.
    */
   #schedule(from: Index): Index {
     const interval = this.#replica.config.snapshotEntries;
