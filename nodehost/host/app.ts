@@ -1,4 +1,4 @@
-/** The public type of an app. It adds to the engine's type what only a process with a whole host can offer. */
+/** The public type of an app. It extends the engine's type with `onHostStart`, which needs a complete NodeHost. */
 import type { Registry } from "prom-client";
 import type { Logger } from "../../shared/env/env.js";
 import type {
@@ -11,7 +11,7 @@ import type { NodeHost } from "./nodehost.js";
 
 /** What an app's `onHostStart` gets. */
 export interface HostStartContext {
-  /** The open host. The command closes it. */
+  /** The open host. The `drumline` command that opened it also closes it. */
   readonly host: NodeHost;
   /** Aborts when the process begins to shut down, before the host hands its leaderships over. */
   readonly signal: AbortSignal;

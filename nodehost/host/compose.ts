@@ -111,7 +111,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
     cleanup.add("expiry of sessions", async () => expiry.stop());
     const reader = checkData(options, { env, files, snapshots, engine }, cleanup);
-    // Only a real directory can be removed or filled by someone else.
+    // Watch only a real directory: no other process can remove or fill a simulated one.
     if (options.files === undefined) await watchDirectory(options, { env, files, identity, fatal }, engine, cleanup);
     const close = async (timeoutMs: number): Promise<void> => {
       leaders.close();
@@ -161,7 +161,10 @@ async function watchDirectory(
   await reserve.poll();
 }
 
-/** A host with masters and a new data directory asks the masters for its deployment id. */
+/**
+ * Returns the host id and deployment id that the data directory must have. A host with masters, a new data directory
+ * and no configured deployment id asks the masters for that id.
+ */
 async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: Env): Promise<ExpectedIdentity> {
   const { hostId, deploymentId, master, mutualTls, dataDir } = options;
   if (deploymentId !== undefined || master === undefined) return { hostId, deploymentId };
@@ -170,7 +173,11 @@ async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: E
   return { hostId: newId, deploymentId: await findDeployment(master, newId, { env, name: newId, mutualTls }) };
 }
 
-/** All parts of the host share `identity`, and read the deployment from it when they need it. */
+/**
+ * Returns the function with which a host that has the default deployment id adopts another id; undefined for any other
+ * host. It changes `identity` in place, because all parts of the host share that object and read the id when they need
+ * it.
+ */
 function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity): Parts["takeDeployment"] {
   if (identity.deploymentId !== DEFAULT_DEPLOYMENT_ID) return undefined;
   return async (deploymentId) => {
@@ -179,7 +186,9 @@ function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity):
   };
 }
 
-/** Sends metrics to the host's own registry and to the one that the caller gave. */
+/**
+ * Returns the host's Env, which sends metrics both to the host's own registry and to the registry that the caller gave.
+ */
 function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics): Env {
   const given = env ?? createRealEnv(logger === undefined ? {} : { logger });
   const others = metrics ?? given.metrics;
@@ -187,8 +196,8 @@ function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics
 }
 
 /**
- * The log directory is created before the first identity. If there is an identity and no log directory, the log was
- * removed, and with it all votes of this host (P49).
+ * Creates the log directory for a new host, before its identity is first written. If there is an identity but no log
+ * directory, throws DL_ERR_DATA_LOST: the log was removed, and with it all votes of this host (P49).
  */
 async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
   const directory = dataPaths({ dataDir }).logDb;
@@ -359,7 +368,9 @@ async function openRegistry(options: NodeHostOptions, context: Omit<LogContext, 
   return own;
 }
 
-/** The returned register owns the file, and closes it in `close`. */
+/**
+ * Opens the durable records about other hosts. The returned `PeerRegister` owns their file, and closes it in `close`.
+ */
 async function openPeers(options: NodeHostOptions, context: LogContext): Promise<PeerRegister> {
   const { env, files, identity } = context;
   const { hostId, dataSetId, incarnation } = identity;

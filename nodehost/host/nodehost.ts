@@ -96,12 +96,15 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     return this.#services?.apiAddress ?? "";
   }
 
-  /** Serves a call stream from this process, unless the API is off or needs certificates. @internal */
+  /** Serves an API call stream from a client in this process, unless the API is off or needs certificates. @internal */
   get serveLocal(): Services["serveLocal"] {
     return this.#services?.serveLocal;
   }
 
-  /** The code behind `objectCalls` and `serveObjects`, which `drumline/objects` does not load. @internal */
+  /**
+   * The implementations of `objectCalls` and `serveObjects`, for `drumline/objects`, which does not load them itself.
+   * @internal
+   */
   get objectCode(): { readonly objectCalls: typeof objectCalls; readonly serveObjects: typeof serveObjects } {
     return { objectCalls, serveObjects };
   }
@@ -113,9 +116,9 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
 
   /**
    * The check behind `/readyz` of `drumline nodehost`. Returns "" if the host is ready, so that a rolling restart may
-   * stop the next one: every replica with data here runs and has caught up once. Otherwise it returns one line for each
-   * reason. The host begins to check at the first call, so poll it. A host that was ready stays ready until it closes,
-   * or until its data directory is refused.
+   * stop the next host: every replica with data here runs and has caught up once. Otherwise it returns one line for
+   * each reason. The host begins to check at the first call, so poll it. A host that was ready stays ready until it
+   * closes, or until its data directory is refused.
    */
   whyNotReady(): string {
     const { closed, refusal } = this.parts.engine;

@@ -67,13 +67,13 @@ export interface Services {
 }
 
 /**
- * Timeout for reading one page of the registry from the masters. It is short, because a client is waiting and the
- * masters may be down.
+ * Timeout for reading one page of the masters' registry of shards and hosts. It is short, because a client is waiting
+ * and the masters may be down.
  */
 const REGISTRY_PAGE_MS = 1_000;
 /**
- * Restarts run concurrently, because each one waits for the disk and, after a crash, for the child process that checks
- * its file.
+ * How many replicas restart at a time when the host opens. Each restart waits for the disk and, after a crash, for the
+ * child process that checks its file.
  */
 const CONCURRENT_RESTARTS = 4;
 
@@ -130,7 +130,10 @@ export async function startServices(context: ServicesContext): Promise<Services>
   }
 }
 
-/** An app of objects is also registered under a second name, which keyspaces on disk use. */
+/**
+ * Indexes the apps by name. An app that runs objects is also registered under a second name, which keyspaces stored on
+ * disk use.
+ */
 function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
   for (const app of given) {
@@ -141,7 +144,10 @@ function appsByName(given: readonly App[]): Map<string, App> {
   return apps;
 }
 
-/** A replica that cannot start is logged and skipped, so that the others run. */
+/**
+ * Restarts the replicas whose data is on this host, and returns the errors by shard. A replica that cannot start is
+ * logged and skipped, so that the other replicas run.
+ */
 async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, App>): Promise<Map<ShardId, string>> {
   const { host, env, logDb } = context;
   const failures = new Map<ShardId, string>();
@@ -156,7 +162,8 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
         try {
           await host.restartReplica(shardId, replicaId, apps);
         } catch (error) {
-          // The start of a former member is attempted all the same: its failure reports the data to the masters.
+          // A replica that was removed from its shard is expected to fail here. Its start is still attempted, because
+          // the failure reports its leftover data to the masters.
           const fence = logDb.state({ shardId, replicaId })?.fence;
           if (fence === undefined) {
             env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
@@ -174,8 +181,9 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
 }
 
 /**
- * Handles a master's refusal. The directory is refused only if it is outdated or copied, or if this host was removed. A
- * removed host continues as long as a replica runs here, because its shard may need it.
+ * Handles a master's refusal of this host. The data directory is refused, which stops its replicas permanently, only if
+ * it is outdated or copied, or if this host was removed. A removed host continues as long as a replica runs here,
+ * because that replica's shard may need it.
  */
 function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {
@@ -193,8 +201,9 @@ interface RunningAgent {
 }
 
 /**
- * Runs the agent, and returns the function that stops it. A host that has only the default deployment id moves to the
- * deployment of the first masters that answer. Its agent is then restarted, because the id is part of every subject.
+ * Runs the agent that reports to the masters, and returns the function that stops it. A host that has only the default
+ * deployment id moves to the deployment of the first masters that answer. Its agent is then restarted, because the id
+ * is part of every NATS subject.
  */
 async function runAgent(context: ServicesContext, start: () => Promise<RunningAgent>): Promise<() => Promise<void>> {
   const { host, env, logDb, takeDeployment } = context;
@@ -237,7 +246,7 @@ async function runAgent(context: ServicesContext, start: () => Promise<RunningAg
       await moving;
     }
   };
-  // It only rejects when the host closes.
+  // `follow` rejects only when the host closes.
   follow().catch(() => {});
   return async () => {
     closing.abort();
@@ -250,12 +259,12 @@ const MOVE_RETRY_MS = 5_000;
 const KEEPS_DEFAULT =
   "this host has had replicas of deployment 1: to join them, give it an empty directory and their deploymentId";
 
-/** The agent, once it has sent its first report. */
+/** Refers to the agent that reports to the masters, once that agent has started. */
 interface Reporter {
   agent: MasterAgent | undefined;
 }
 
-/** Ends when the host closes. */
+/** Tells the reporting agent whenever a replica of this host is elected leader. Runs until the host closes. */
 async function reportElections(host: HostCalls, reporter: Reporter): Promise<void> {
   for await (const { replicaId, leaderId } of host.leaderUpdates()) {
     if (leaderId === replicaId) reporter.agent?.onElected();
@@ -271,7 +280,7 @@ interface AgentContext {
   readonly loads: ShardLoads;
   readonly disk: FullestDisk;
   readonly expiry: ExpiryWatch | undefined;
-  /** For `accessWarnings` of the reports. */
+  /** Returns the warnings for the `accessWarnings` field of the reports to the masters. */
   readonly warnings: () => readonly string[];
   readonly registry: RegistryFeed;
 }
@@ -345,7 +354,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     },
   });
   late.agent = agent;
-  // The first report must already include whether peers have refused this directory.
+  // Start the agent only when the peers have answered the identity checks, because the first report must already say
+  // whether they have refused this data directory.
   const state = { closed: false };
   void context.asked().then(() => {
     if (state.closed) return;
