@@ -17,11 +17,14 @@ const TAKE_CODE = Symbol("takeCode");
 
 /** Storage and cache of an `objectApp`. */
 export interface ObjectAppOptions {
-  /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
+  /**
+   * Storage for shards that are started with `startApp`. Shards that the masters create use the storage of their
+   * keyspace instead. Default "memory".
+   */
   readonly storage?: ObjectStorage;
   /** Memory for the objects and rows that all shards on disk have read recently, in bytes. Default 64 MiB. */
   readonly cacheBytes?: number;
-  /** Not needed, and never called: the host paces the work of objects, in simulated time as well. */
+  /** Ignored: this function is never called. The host itself makes objects yield to other work, also in simulations. */
   readonly giveWay?: () => Promise<void>;
 }
 
@@ -33,7 +36,7 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
   return appOf(name, definitionsByName(name, definitions), options);
 }
 
-/** Throws DL_ERR_APP_INVALID. */
+/** Returns the definitions by type name. Throws DL_ERR_APP_INVALID if two of them have the same name. */
 export function definitionsByName(
   app: string,
   definitions: readonly ObjectDefinition[],
@@ -43,7 +46,10 @@ export function definitionsByName(
   throw new OpError("DL_ERR_APP_INVALID", `app ${app} has two object types with the same name`);
 }
 
-/** All replicas share `definitions`. Whoever changes the map must call `redefine` of the host's objects. */
+/**
+ * Creates the app for a map of object definitions. All replicas share that map, so a caller that changes it must then
+ * call `redefine` on the host's `ObjectCalls`.
+ */
 export function appOf(
   name: string,
   definitions: ReadonlyMap<string, ObjectDefinition>,
@@ -70,8 +76,8 @@ export function appOf(
 }
 
 /**
- * Passes the state machines' code to an app. A host calls it before it starts the app, because a bundled app could not
- * load that code by itself.
+ * Injects the module `machines.ts`, which creates the state machines, into an object app. A host calls this before it
+ * starts the app, because a bundled app could not import that module by itself.
  */
 export function lendMachineCode(app: App | undefined, code: typeof MachineCode): void {
   Object(app)[TAKE_CODE]?.(code);
@@ -82,7 +88,10 @@ export function isObjectApp(app: App): boolean {
   return HOLDS_OBJECTS in app;
 }
 
-/** Bundlers must not follow this import, because it leads to native code. Each bundler needs its own hint comment. */
+/**
+ * Imports `machines.ts` at run time. Bundlers must not follow this import, because it leads to native code. Each
+ * bundler needs its own hint comment.
+ */
 async function loadMachineCode(): Promise<typeof MachineCode> {
   try {
     return await import(

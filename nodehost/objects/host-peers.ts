@@ -1,6 +1,6 @@
 /**
- * A host as a client of the deployment's objects, for messages and for HTTP. It shows the host's certificate, and
- * learns the keyspaces from the host's own gRPC API when they are first needed.
+ * Lets a host call the deployment's objects as a client, to deliver messages and to serve HTTP requests. The client
+ * authenticates with the host's certificate, and fetches the keyspaces from the host's own gRPC API on first use.
  */
 
 import { Access } from "../../shared/access/index.js";

@@ -49,7 +49,7 @@ import { ShardMachine } from "./state/machine.js";
 export interface ObjectCallsOptions {
   /** Reveals the text of the application's exceptions to callers. For development. Default false. */
   readonly showErrors?: boolean;
-  /** Gets the errors of commands, queries, tasks and effects, and those that effects leave unhandled. */
+  /** Receives the errors of commands, queries, tasks and effects, and the errors that effects leave unhandled. */
   readonly onError?: ErrorHandler | undefined;
   /**
    * If a command or query runs longer, the process exits, and its last line on stderr names the command. Milliseconds,
@@ -60,7 +60,10 @@ export interface ObjectCallsOptions {
   readonly showKeys?: boolean;
   /** Number of effects that run concurrently on this host. Others wait. Default 1,024. */
   readonly effectsMax?: number | undefined;
-  /** Number of those with the same type and name. One object gets an eighth of it. Default 256. */
+  /**
+   * Number of effects with the same object type and name that run concurrently. One object may use an eighth of this
+   * number. Default 256.
+   */
   readonly effectsEachMax?: number | undefined;
   /** Time in milliseconds for which `close` of the host lets running effects finish. Default 10,000. */
   readonly effectsFinishMs?: number | undefined;
@@ -68,7 +71,7 @@ export interface ObjectCallsOptions {
   readonly peers?: ObjectPeers;
 }
 
-/** See `objectCalls` in nodehost/objects-on-demand.ts. */
+/** Creates the object runtime and attaches it to the host. See `objectCalls` in nodehost/objects-on-demand.ts. */
 export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
   const calls = new HostObjects(host, options);
   host.attachObjects(calls);
@@ -91,7 +94,7 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
   throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
-/** Returns the environment with a fallback logger, if nobody reads its own logger. */
+/** Returns `env`, with a fallback logger in place of its logger if nobody reads that logger's output. */
 function withReadLogger(env: Env): Env {
   return isUnread(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }
@@ -109,7 +112,7 @@ class HostObjects implements ObjectCalls {
   readonly #application: Application;
   readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
-  /** Keyed by state machine, because a restarted replica gets a new one. */
+  /** The object runtime of each replica. The key is the state machine, because a restarted replica gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
   readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
@@ -132,8 +135,8 @@ class HostObjects implements ObjectCalls {
     const { dataDir } = host.options;
     const env = envOf(host);
     checkEmptyContext();
-    // Detach the timers from any caller's async context: commands, tasks and effects run from them, and one turn serves
-    // many callers.
+    // Detach the timers from any caller's async context: commands, tasks and effects run in timer callbacks, and one
+    // callback serves many callers.
     this.#env = { ...env, timers: detachedTimers(env.timers) };
     const loud = withReadLogger(this.#env);
     const onError = handlerOf(options, loud);
@@ -321,7 +324,7 @@ class HostObjects implements ObjectCalls {
         try {
           return host.getShardInfo(shardId, { skipStateHash: true }).membership?.removed.has(replicaId) === true;
         } catch (error) {
-          // The host's own replica has stopped meanwhile.
+          // The local replica has stopped in the meantime.
           if (isOpError(error)) return false;
           throw error;
         }
@@ -331,7 +334,7 @@ class HostObjects implements ObjectCalls {
       capacity: host.capacity.of(shardId),
       propose: (entry, timeoutMs, settled, onlyDeletes = false) =>
         host.propose(session, entry, { timeoutMs, isRemote, onlyDeletes }).onSettled(settled),
-      // A request that fails is made again at the next start of the replica.
+      // If this snapshot request fails, it is repeated at the next start of the replica.
       compact: () => void host.requestSnapshot(shardId, { compactionOverhead: 0 }),
       slices: host.slicer.calls,
       nextStep: () => host.slicer.nextStep("background"),
@@ -342,7 +345,7 @@ class HostObjects implements ObjectCalls {
   }
 }
 
-/** Timers whose calls do not inherit the context of the code that sets them. */
+/** Wraps timers so that their callbacks do not inherit the async context of the code that sets them. */
 function detachedTimers(timers: Timers): Timers {
   const context = emptyContext();
   return {

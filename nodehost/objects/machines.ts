@@ -6,8 +6,8 @@ import { ObjectMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
 
 /**
- * Creates the state machines of one app. It hides their classes, which would make the package's types depend on lmdb's
- * types, and those do not compile.
+ * Creates the state machines of one app. This interface hides their classes. Exposing them would make the package's
+ * type declarations depend on those of lmdb, which do not compile.
  */
 export interface Machines {
   inMemory(replicaId: number): ConcurrentStateMachine;
@@ -22,14 +22,17 @@ export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, c
   return {
     inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { cache: decoded }),
     async onDisk(replicaId, directory) {
-      // Loaded here because only shards on disk need it.
+      // Import lazily, because only shards on disk need this module.
       const { DiskObjectMachine } = await import("./state/disk-machine.js");
       return new DiskObjectMachine(replicaId, definitions, { cache, inTurn, directory });
     },
   };
 }
 
-/** Returns a `RewriteQueue`. The type is spelled out, because importing it would also pull in lmdb's types. */
+/**
+ * Returns a `RewriteQueue`, which runs file rewrites one after the other. The type is spelled out, because importing it
+ * would also pull in lmdb's types.
+ */
 export function oneAtATime(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve();
   return (rewrite, signal) => {

@@ -1,4 +1,4 @@
-/** The interface between objects and the host that runs them. A NodeHost has all of it. */
+/** The interface between objects and the host that runs them. A NodeHost implements all of it. */
 import type { HostCalls } from "../api/host-calls.js";
 
 /** The calls and properties of a host that objects use. */
@@ -30,7 +30,7 @@ export interface ObjectHost
     | "level"
     | "featureLevelOf"
   > {
-  /** Messages and HTTP find the other shards through this address. */
+  /** The address of the host's gRPC API. Message delivery and the HTTP gateway discover the other shards through it. */
   readonly apiAddress: string;
   /** The registry that the masters have published; undefined on a host without masters. @internal */
   readonly registry?:

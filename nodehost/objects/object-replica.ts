@@ -1,5 +1,5 @@
 /**
- * The object runtime of one replica. This file only creates the parts, each from those above it, and connects them to
+ * The object runtime of one replica. This file only creates the components, in dependency order, and connects them to
  * the events of the state machine. The runtime lives as long as that state machine.
  */
 
@@ -34,7 +34,7 @@ import { Scheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
 function partsOf(replica: ReplicaPort, application: Application, marker: CrashMarker | undefined) {
-  // Whether this replica is the runner, and the time of the work that it commits.
+  // The election decides whether this replica is the runner. The clock gives the time for the commands that it runs.
   const election = new RunnerElection(replica);
   const clock = new ShardClock(replica, election);
   const running = { ...replica, time: () => clock.now() };
@@ -62,7 +62,7 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const operated = { replica, application, inbox, expiry, reads, delays };
   const calls = new Calls(replica, { admission, election, executor, reads, expiry, splitCalls, operated, slices });
 
-  // Effects, which make calls themselves.
+  // Effects, which can themselves call objects.
   const inside = new InsideCalls(running, (call, options) => calls.call(call, options));
   const called = () => expirer.calledEffects();
   const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
@@ -144,34 +144,36 @@ export class ObjectReplica {
     this.#reviewState();
   }
 
-  /** Call it when the definitions were replaced. Tasks that waited for other code run now. */
+  /** Must be called after the object definitions were replaced. Tasks that were waiting for new code run now. */
   redefine(): void {
     this.#parts.crashGuard.redefine();
     this.#parts.effects.redefine();
     this.#readAgain();
   }
 
-  /** Decides again whether this replica runs the commands. Call it after each change of the leader. */
+  /** Decides again whether this replica is the runner. Must be called after each leader change. */
   review(): void {
     this.#parts.election.review();
   }
 
-  /** False for the parent of a split from its freeze on, and for a child until its thaw. */
+  /**
+   * False while a split blocks calls: in the parent shard once it is frozen, and in a child shard until it is thawed.
+   */
   get takesCalls(): boolean {
     return mayRun("command", this.#replica.machine);
   }
 
-  /** See Courier. */
+  /** Describes the outgoing messages that are not delivered yet. See `Courier.backlog`. */
   backlog(): string | undefined {
     return this.#parts.courier.backlog();
   }
 
-  /** What has run here since the last call. */
+  /** Returns the counts of the methods that have run on this replica since the last call, and resets them. */
   takeRuns(): TakenRuns {
     return this.#parts.counters.take();
   }
 
-  /** Undefined unless this replica leads. */
+  /** Returns the shard's metrics, or undefined if this replica is not the leader. */
   figures(): ShardFigures | undefined {
     return this.#parts.gauge.measure();
   }
@@ -181,12 +183,12 @@ export class ObjectReplica {
     return new Map(all.map((definition) => [definition.name, new Set(publicNames(definition))]));
   }
 
-  /** See RunnerElection. */
+  /** Withdraws this replica's announced type versions before a planned stop. See `RunnerElection.withdraw`. */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     return this.#parts.election.withdraw(effects);
   }
 
-  /** See EffectRunner. */
+  /** Requeues this replica's running effects before a planned stop. See `EffectRunner.requeueEffects`. */
   requeueEffects(timeoutMs: number): Promise<void> | undefined {
     return this.#parts.effects.requeueEffects(timeoutMs);
   }

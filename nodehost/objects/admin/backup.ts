@@ -37,8 +37,8 @@ const LENGTH_BYTES = 4;
 const HEAD_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * True if this payload begins like the snapshot of an object shard. It must be detected, because a backup records only
- * the name of a shard's app.
+ * True if this payload begins like the snapshot of an object shard. The content has to be inspected, because a backup
+ * records only the name of a shard's app.
  */
 export async function isObjectPayload(payload: Chunks): Promise<boolean> {
   try {
@@ -58,10 +58,10 @@ export async function indexOfPayload(payload: Chunks): Promise<number> {
 }
 
 /**
- * Returns the payload for a restored, paused copy of the shard. `shardIds` maps each original shard to its copy. A
- * message that was delivered but is still in its sender's outbox will be sent again by the sender's copy, so the
- * receiver must know the last message number under the copy's id. Throws MalformedError if the payload is not a
- * snapshot of objects.
+ * Rewrites a shard's snapshot for a restored keyspace, in which the shard starts paused. `shardIds` maps each original
+ * shard to its restored counterpart. A message that was delivered but is still in its sender's outbox will be sent
+ * again by the restored sender, so the receiver must know the last message number under the sender's new id. Throws
+ * MalformedError if the payload is not a snapshot of objects.
  */
 export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
   let start: Buffer | undefined = Buffer.alloc(0);
@@ -82,8 +82,8 @@ export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<Shar
 }
 
 /**
- * Rewrites the head for the copy. It drops what belongs only to the original: the replicas' announced versions, the
- * backup's hold, and the split state.
+ * Rewrites the snapshot header for a restored shard. It drops what belongs only to the original: the replicas'
+ * announced versions, the backup's hold, and the split state.
  */
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
   const head = readHead(r);
@@ -106,18 +106,21 @@ export interface StoredWork {
   readonly messages: number;
   /** Effects that have not finished. */
   readonly effects: number;
-  /** The timers that are due or have failed, and whether there are others. */
+  /**
+   * `dueTimers` are the timers that are due or have failed. `hasTimers` is true if the shard also has timers that have
+   * not fired.
+   */
   readonly dueTimers: readonly Timer[];
   readonly hasTimers: boolean;
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
-  /** Their versions and seeds. */
+  /** The provenance (type version and id seed) of each alarm, by type and key. */
   readonly alarmProvenance?: ReadonlyMap<string, Provenance | undefined>;
   /** The collections that have rows, by the prefix of their row keys. */
   readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
 }
 
-/** Throws MalformedError. */
+/** Reads a shard's tasks and the list of its collections from its snapshot. Throws MalformedError. */
 export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   const types = new Set<string>();
   const tasks = new TaskStore();
@@ -196,7 +199,10 @@ export async function* spooledObjects(
   }
 }
 
-/** As in the export of a running shard, an object's record has the collections that fit into one page together. */
+/**
+ * Yields the export records of one object. As in the export of a running shard, its main record includes the
+ * collections that fit into one page together, and larger ones get records of their own.
+ */
 function* recordsOf(
   stored: Stored,
   alarm: AlarmFields,
@@ -283,7 +289,7 @@ function objectsOf(payload: Chunks): AsyncIterable<readonly Stored[]> {
   });
 }
 
-/** Parts without a reader are skipped. */
+/** Reads a snapshot, and passes each frame to its reader in `parts`. Sections without a reader are skipped. */
 export function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),

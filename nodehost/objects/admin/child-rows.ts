@@ -37,7 +37,7 @@ export class ChildRows {
   readonly #foreign = new Map<number, number>();
   readonly #types = new Map<string, Tally>();
   readonly #indexSets = new Map<string, IndexSet>();
-  /** Number of the child's objects that an index leaves out, by the index's key prefix. */
+  /** The number of the child's objects whose index value could not be calculated, by the index's key prefix. */
   readonly #leftOut = new Map<string, number>();
   /** The type and prefix of the previous frame. Most frames repeat them, which saves decoding a string. */
   #last: Tally | undefined;
@@ -48,8 +48,8 @@ export class ChildRows {
   }
 
   /**
-   * True if the child gets this object (state/stored-object.ts). `r` is positioned at the object within `bytes`, and it
-   * ends at `end`.
+   * True if the child gets this object (state/stored-object.ts). `r` is positioned at the object within `bytes`, and
+   * the object ends at the offset `end`.
    */
   keepsObject(r: ValueReader, bytes: Uint8Array, end: number): boolean {
     if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());
@@ -88,12 +88,13 @@ export class ChildRows {
       case HELD_OBJECTS:
       case IMPORTS:
         return this.#has(slotOf(objectKeyIn(key)));
-      // Staged rows do not name their object. The child that does not get it discards them as abandoned.
+      // Rows that an import has uploaded ahead do not name their object, so both children get them. The child without
+      // the object later discards them as abandoned.
       case "staged":
       case "garbage":
       case "counters":
         return true;
-      // Both children get the whole change log, so a position in the parent is one in each child.
+      // Both children get the whole change log, so a reader's position in the parent is also valid in each child.
       case CHANGES:
         return true;
       case "indexSets":
@@ -119,7 +120,8 @@ export class ChildRows {
     }
     for (const [type, set] of this.#indexSets) {
       const { all, kept } = this.#tallyOf(type);
-      // Scale `filled` proportionally. It only shows progress, and slots are independent of the order of keys.
+      // Scale `filled` by the child's share of the objects. It only shows progress, and the split is independent of key
+      // order.
       const indexes = set.indexes.map((index) => ({
         ...index,
         filled: all === 0 ? 0 : Math.floor((index.filled * kept) / all),

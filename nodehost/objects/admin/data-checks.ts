@@ -59,7 +59,7 @@ const REMEDIES = {
   stale: "the stored value differs from the new one: raise the version of the index",
   unconverted: "several older versions wrote rows: give the collection a migrate, which is {} if all have one form",
 } as const;
-/** After this time, `Date.now()` has another value. */
+/** How long to wait between two runs of a `migrate`, so that `Date.now()` returns a different value. */
 const TICK_MS = 2;
 
 /** Converts a state or row from one version to another. */
@@ -76,7 +76,7 @@ export class DataChecks {
   readonly #methods: ReadonlyMap<string, Methods>;
   /** The stored indexes of the current shard that the module would keep instead of rebuilding, by type. */
   readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
-  /** The first older version that was seen of a type's states or of a collection. */
+  /** The first older version that was seen among a type's states, or among a collection's rows. */
   readonly #firstVersions = new Map<string, number>();
   readonly #now: () => number;
 
@@ -138,17 +138,18 @@ export class DataChecks {
     try {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
-      // Steps, and a function that checks `from`, leave a value of the current version unchanged.
+      // A `migrate` with one step per version, or one that checks `from`, leaves a value of the current version
+      // unchanged. If this one drops data even then, it ignores the version.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
-      // A function that throws corrupts nothing, and the check of the next version reports it.
+      // Ignore the error. A `migrate` that throws corrupts nothing, and the rehearsal of the next version reports it.
     }
     return value;
   }
 
   /**
-   * Records and returns the first old version seen. Undefined for the first state of a type, and for the first row of a
-   * collection.
+   * Returns the first old version that was seen for this type's states or this collection's rows. If there is none yet,
+   * it records `version` and returns undefined.
    */
   #firstVersion({ type, name }: Place, version: number): number | undefined {
     const first = this.#firstVersions.get(`${type} ${name}`);
@@ -212,7 +213,10 @@ export class DataChecks {
       this.#missing({ kind: "reply", type, key, name }, `${type}.${name}`);
   }
 
-  /** Hosts check the arguments of an effect only in `start`, and store what the schemas return. */
+  /**
+   * Checks a stored effect. Invalid arguments are only a warning, because hosts validate them only in `start`, and
+   * store what the schemas return.
+   */
   #effect(place: Place, task: EffectTask, definition: ObjectDefinition | undefined): void {
     const { effects = {} } = definition ?? {};
     const what = `effect ${task.type}.${place.name}`;

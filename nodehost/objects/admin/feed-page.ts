@@ -45,7 +45,10 @@ const SCANNED_KEYS = 256;
 type ObjectName = Pick<Stored, "type" | "key">;
 type Item = Omit<ChangeItem, "end">;
 
-/** The changes of one existing object. An undefined value stands for a deleted row or timer. */
+/**
+ * The changes that the page has collected for one existing object. An undefined value stands for a deleted row or
+ * timer.
+ */
 interface Draft {
   readonly stored: Stored;
   readonly state: Uint8Array;
@@ -61,7 +64,7 @@ export class FeedPage {
   readonly #removed = new Map<string, ObjectName>();
   #bytesMax: number;
   #stateBytes = 0;
-  /** Includes timers. */
+  /** The size of the rows and timers in the page. */
   #rowBytes = 0;
   #keys = 0;
 
@@ -71,7 +74,10 @@ export class FeedPage {
     this.#bytesMax = FEED_PAGE.bytes * (request.scale ?? 1);
   }
 
-  /** Adds as many items of a reader's backlog as fit. Returns undefined if that completes the backlog. */
+  /**
+   * Adds as many as fit of the log items that a lagging reader has scanned ahead (its backlog). Returns how many were
+   * delivered, or undefined if that completes the backlog.
+   */
   addBacklog({ items, restOffset, end }: BacklogPart): BacklogAnswer["delivered"] {
     for (const [count, item] of items.entries()) {
       if (!this.wants(item)) continue;
@@ -83,8 +89,8 @@ export class FeedPage {
   }
 
   /**
-   * Fills the page from the log, and then from the listing. The log comes first, so that it is not trimmed past the
-   * reader during a long listing.
+   * Fills the page from the change log, and then from the initial listing of all objects. The log comes first, so that
+   * it is not trimmed past the reader during a long listing.
    */
   fill(log: Pick<ChangeLog, "itemsFrom">, from: Progress): Progress {
     const { listing } = from;
@@ -127,8 +133,8 @@ export class FeedPage {
   }
 
   /**
-   * Until this is true, a full page still accepts rows of the objects that it already has, because another page would
-   * have to repeat their states.
+   * True if the page has no space for more rows. Until then, even a full page accepts rows of the objects that it
+   * already has, because another page would have to repeat their states.
    */
   get #isFullOfRows(): boolean {
     return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;
@@ -143,7 +149,9 @@ export class FeedPage {
     return this.#request.types?.includes(type) ?? true;
   }
 
-  /** Returns the last delivered key if the page has no space for the whole item. */
+  /**
+   * Adds the current values for one item of the change log. Returns the last added key if only part of the item fits.
+   */
   #addItem(item: Item, afterKey: string | undefined): string | undefined {
     const { kind, name, keys } = item;
     const draft = this.#draftOf(item);
@@ -157,7 +165,7 @@ export class FeedPage {
     return undefined;
   }
 
-  /** Returns where the listing continues; undefined at its end. */
+  /** Adds the next objects of the initial listing. Returns where the listing continues, or undefined at its end. */
   #list(from: Listing): Listing | undefined {
     if (this.#isFull) return from;
     let last = from.part === undefined ? from : this.#addObject(from);
@@ -227,7 +235,10 @@ export class FeedPage {
     for (let keys = next(afterKey); keys.length > 0; keys = next(keys.at(-1))) yield* keys;
   }
 
-  /** Adds at least one key. Returns the last added key, or undefined if all keys fit. */
+  /**
+   * Adds the rows or timers with these keys, at least one even to a full page. Returns the last added key, or undefined
+   * if all keys fit.
+   */
   #addKeys({ stored, collections, timers }: Draft, part: string, keys: Iterable<string>): string | undefined {
     if (part !== TIMERS && !collections.has(part)) collections.set(part, { cleared: false, rows: new Map() });
     const rows = collections.get(part)?.rows;
@@ -270,7 +281,7 @@ export class FeedPage {
       const { set, deleted } = setAndDeleted(rows);
       const change = { name, cleared, set, deleted: deleted.map(decodeRowKey) };
       const last = collectionOf(stored, name)?.last;
-      // In a record, `reset` removes a collection that is gone.
+      // With `asRecords`, omit a collection that no longer exists, because the record's `reset` removes it.
       return asRecords ? (last === undefined ? [] : { ...change, last }) : change;
     });
     const change = { type, key, revision, removed: false, version, state, collections } as const;

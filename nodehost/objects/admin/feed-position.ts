@@ -26,7 +26,7 @@ export interface Listing {
 export interface Progress {
   /** Offset of the next item. */
   readonly offset: number;
-  /** The last row or timer of that item which was delivered. */
+  /** The key of the last delivered row or timer, if the item at `offset` was delivered only in part. */
   readonly afterKey: string | undefined;
   /** Undefined once the listing is complete. */
   readonly listing: Listing | undefined;
@@ -59,7 +59,7 @@ export function encodePosition(log: Log, source: Source, { offset, afterKey, lis
   return w.finish();
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Decodes a reader's position in the change log. Throws DL_ERR_INVALID_ARGUMENT. */
 export function decodePosition(bytes: Uint8Array): Position {
   const r = new ValueReader(bytes);
   try {
@@ -82,7 +82,8 @@ export function checkPosition(position: Position, log: Log, { shardId, lineage, 
   const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);
   if (position.logId !== log.id) throw gap("it belongs to another keyspace, or the change log was turned off since");
   const restored = `shard ${shardId} was restored or recovered since, or is a copy`;
-  // Only the child of a split continues another shard. It has fewer slots, and begins with lineage 0.
+  // A position from another shard is valid only in the child of a split, which covers fewer hash slots and starts at
+  // lineage 0.
   const continues =
     position.shardId === shardId ? lineage === position.lineage : lineage === 0 && slots < position.slots;
   if (!continues) throw gap(restored);
@@ -91,7 +92,8 @@ export function checkPosition(position: Position, log: Log, { shardId, lineage, 
       `it is older than the change log of shard ${shardId}, which begins at ${new Date(log.sinceMs).toISOString()}`,
     );
   }
-  // A lineage can repeat: a backup may be restored twice, or a directory be replaced with its older copy.
+  // Compare the checksum too, because a lineage can repeat: a backup may be restored twice, or a data directory be
+  // replaced with an older copy.
   if (log.checksumAt(position.seen) !== position.checksum) throw gap(restored);
 }
 

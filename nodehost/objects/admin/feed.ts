@@ -89,7 +89,10 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
   return { changes: page.changes(), position: encodePosition(log, source, next), isAtEnd, ...unread };
 }
 
-/** A reader with a backlog has the items before `offset`, so it can continue even if those were trimmed. */
+/**
+ * Returns the position from which the change log must still be available. A reader that has scanned ahead already has
+ * the items before `offset`, so it can continue even if those were trimmed.
+ */
 function positionInLog(position: Position, offset = position.offset): Position {
   if (offset < position.offset || offset > position.seen) throw invalid("the backlog does not belong to this position");
   return offset === position.offset ? position : { ...position, offset, afterKey: undefined };
@@ -107,7 +110,10 @@ function scan(log: ChangeLog, page: FeedPage, from: Progress): NonNullable<Backl
   return { items: latest.inLogOrder(), end: offset };
 }
 
-/** Where a reader must continue if it loses its backlog. */
+/**
+ * Returns the oldest undelivered position among the items that a reader has scanned ahead. The reader must continue
+ * there if it loses those items.
+ */
 function oldestUndelivered(
   { items, restOffset, end }: BacklogPart,
   delivered: NonNullable<BacklogAnswer["delivered"]>,
@@ -120,8 +126,8 @@ function oldestUndelivered(
 }
 
 /**
- * Yields the byte 0 while there are no changes after this position, and then 1. It needs no role, because a caller that
- * does not know the log's checksum always gets 1.
+ * Watches the change log: yields the byte 0 while there are no changes after this position, and then 1. It requires no
+ * role, because a caller that does not know the log's checksum always gets 1.
  */
 export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodePosition(position);

@@ -1,4 +1,7 @@
-/** The result of a rehearsal (rehearsal.ts). Its size is bounded, however many items fail. */
+/**
+ * The result of a rehearsal, which checks stored data against a new release (rehearsal.ts). The result's size is
+ * bounded, however many items fail.
+ */
 
 import type { RowKey } from "../../../shared/objects/order.js";
 import { cut } from "../../../shared/text/thrown.js";
@@ -10,8 +13,8 @@ const TEXT_CHARS_MAX = 500;
 export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
- * `missing`: the module lacks the name. `newer`: a newer version has stored the item. `hangs`: a function did not
- * return. The last five are mistakes that no host would detect: see data-checks.ts.
+ * Why a stored item has a problem. `missing`: the module lacks the name. `newer`: a newer version has stored the item.
+ * `hangs`: a function did not return. The last five are mistakes that no host would detect: see data-checks.ts.
  */
 export type Cause =
   | "missing"
@@ -40,7 +43,7 @@ export interface Place {
 
 export interface Problem {
   readonly cause: Cause;
-  /** Hosts would not fail on it. */
+  /** Set if the problem would not cause a failure on a host. */
   readonly isWarning?: true;
   readonly error: string;
   /** The application's stack frame that threw. */
@@ -59,7 +62,7 @@ export class Findings {
   readonly #findings = new Map<string, Finding>();
   failures = 0;
   warnings = 0;
-  /** Problems that belong to none of the listed findings. */
+  /** The number of problems that are not listed, because the limit of findings was reached. */
   unlisted = 0;
 
   add({ kind, type, name, key, item }: Place, { cause, isWarning, error, at }: Problem): void {

@@ -1,4 +1,7 @@
-/** One shard's part in an import: checks pages of records, writes them, and releases the work that they have held. */
+/**
+ * One shard's part in an import: checks pages of records, writes them, and releases the timers that the import has
+ * suspended.
+ */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
@@ -91,14 +94,17 @@ export async function releaseObjects(
   { replica, machine, options }: Request,
 ): Promise<Operations["releaseObjects"][1]> {
   await commit(replica, releaseEntry(objects), options.timeoutMs);
-  // A shard that is restoring a snapshot, or was split meanwhile, has no objects, and would wrongly report that none is
-  // held.
+  // Check the shard again. If it is restoring a snapshot or was split meanwhile, it has no objects, and would wrongly
+  // report that all were released.
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);
   return objects.filter((object) => machine.data.imports.held(object) !== undefined);
 }
 
-/** Makes the checks of `importRecords`. Resolves to true if the page has a record with `ifRevision`. */
+/**
+ * Validates a page as `importRecords` does, without writing it. Resolves to true if the page has a record with
+ * `ifRevision`.
+ */
 export async function checkRecords(page: ImportPage, request: Request): Promise<true | undefined> {
   await demandLevelFor(page, request);
   for (const record of page.records) outcomeOf(request, record, page.replace);
@@ -143,7 +149,8 @@ function ruleOf(
   const { alarmMs, taskChanges = [] } = outcome;
   const isHeld = (dueMs: unknown): boolean =>
     typeof dueMs === "number" && (mode.holdsAll || dueMs <= shardTime(replica));
-  // An expiry sends no message, so it cannot harm other objects.
+  // An overdue expiry alone is no reason to suspend the object's timers: it sends no message, so it cannot harm other
+  // objects.
   const timers = taskChanges.filter(({ kind }) => mode.holdsAll || kind === TaskKind.Timer);
   return missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs)) ? { missingPages } : {};
 }
@@ -301,9 +308,9 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 }
 
 /**
- * The rows and index values of an imported object, which replace all that it had. A record with a version comes from an
- * export, where an index may already have left it out. If its index function fails, it is therefore left out again
- * instead of being rejected.
+ * Builds the rows and index values of an imported object, which replace all that it had. A record with a version comes
+ * from an export, and an index function may already have failed on it there. So if the function fails, such an object
+ * is left out of the index again instead of being rejected.
  */
 function dataOf(
   { replica: { machine }, application }: Request,

@@ -82,7 +82,10 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
   return { count, failing, ...givenUpPage(shard, { type, key, name }) };
 }
 
-/** The given-up effects for `status`. It omits details, because role operate may read it. */
+/**
+ * Lists the effects that have failed permanently, for `status`. It omits their details, because the role `operate` may
+ * read the status.
+ */
 export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
   const all = givenUpOf(shard, {});
   const givenUp = inTurn(all)
@@ -99,7 +102,7 @@ function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingPage, 
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
 }
 
-/** The newest effect of each name, then the second newest, and so on. */
+/** Orders effects round-robin by name: the newest of each name, then the second newest, and so on. */
 function inTurn(effects: readonly GivenUp[]): GivenUp[] {
   const counts = new Map<string, number>();
   const ranked = effects.toReversed().map((effect) => {

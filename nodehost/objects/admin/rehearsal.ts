@@ -1,8 +1,10 @@
 /**
- * Rehearses a release: streams the snapshots of object shards through data-checks.ts, without a host.
+ * Rehearses a release: checks the stored data of object shards against new code, by streaming their snapshots through
+ * data-checks.ts without a host.
  *
- * Invariant: memory does not grow with the data. A snapshot has its rows and timers after all objects, and names their
- * owners only by number. So one pass remembers as many owners as fit into a budget, and a larger shard takes more passes.
+ * Invariant: memory does not grow with the data. A snapshot has its rows and timers after all objects, and identifies
+ * the objects that own them only by number. So one pass remembers as many owners as fit into a budget, and a larger
+ * shard takes more passes.
  */
 import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
@@ -19,10 +21,12 @@ import { readParts } from "./backup.js";
 import { DataChecks, type RowOwner } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
-/** The memory budget for the owners of one pass, and the memory of one owner excluding its strings. */
+/** The memory budget for the objects that one pass remembers, and the memory of each besides its strings. */
 const OWNERS_BYTES = 64 * 1024 * 1024;
 const OWNER_BYTES = 200;
-/** Starting the guard against endless loops costs a thread, so one guard covers as many checks as run in this time. */
+/**
+ * Checks run in batches of this duration, each under one `node:vm` timeout, because starting a timeout costs a thread.
+ */
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 
@@ -146,7 +150,10 @@ export class Rehearsal {
     });
   }
 
-  /** Rows and timers without an owner belong to another pass, or wait to be freed. */
+  /**
+   * Queues the check of a row or timer. Skips it if its object is not in `owners`: it then belongs to another pass, or
+   * waits to be removed.
+   */
   #row({ prefix, key, value }: ReturnType<typeof readRow>, owners: Owners): void {
     const owner = prefix === "rows" ? owners.collections.get(decodeNumber(key, 0)) : undefined;
     if (owner !== undefined) {

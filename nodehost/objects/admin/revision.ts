@@ -9,8 +9,9 @@ import type { Stored } from "../state/stored-object.js";
 import { timerPage } from "./timer-transfer.js";
 
 /**
- * Two keyspaces, or two restores of one backup, can have the same lineage, so the checksum also covers the content. It
- * covers alarm and timers because firing them does not necessarily change the log index of the object.
+ * Returns an object's revision for an export: the log index of its last change, and a checksum. Two keyspaces, or two
+ * restores of one backup, can have the same lineage, so the checksum also covers the content. It covers the alarm and
+ * timers because firing them does not necessarily change the object's log index.
  */
 export function revisionOf(
   machine: ShardMachine,

@@ -19,7 +19,7 @@ export type SpooledRow = readonly [key: string, value: string];
 
 interface Spooled {
   rows: SpooledRow[];
-  /** Size of all its rows, also of those in the file. */
+  /** The size of all rows of the collection, including those in the file. */
   bytes: number;
   readonly extents: (readonly [offset: number, length: number])[];
 }

@@ -1,6 +1,7 @@
 /**
- * One shard's part in exporting and importing rows. A small collection travels with its object. The rows of a large one
- * are staged first, and the object adopts them in the step that creates it, so nobody sees half of a collection.
+ * One shard's part in exporting and importing rows. A small collection travels with its object. The rows of a large
+ * collection are uploaded first ("staged"), and the object adopts them in the step that creates it, so nobody sees half
+ * of a collection.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -90,7 +91,10 @@ function pageOfRows(
   return rows;
 }
 
-/** Without rows it only checks that the type has the collection. */
+/**
+ * Stores one part of a large collection's rows ahead of their object. Without rows, it only checks that the type has
+ * the collection.
+ */
 export async function stageRows(
   replica: ReplicaPort,
   fields: Plain,
@@ -108,8 +112,8 @@ export async function stageRows(
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
-  // The sweep measures the age of staged rows with this same clock, even before the host has synchronized it with the
-  // masters.
+  // The cleanup of abandoned rows measures their age with this same clock, even before the host has synchronized it
+  // with the masters.
   const timeMs = shardTime(replica);
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;

@@ -58,7 +58,7 @@ export interface Operated {
   readonly application: Application;
   delays(): Iterable<Delay>;
   readonly expiry: Pick<ExpiryWaits, "serve">;
-  /** These run code of the application, as calls of objects do. */
+  /** The operations that run application code, as calls of objects do. */
   readonly reads: {
     find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
     follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
@@ -82,19 +82,25 @@ interface Request extends Operated {
 type Run<Argument, Result> = (argument: Argument, request: Request) => Result | Promise<Result>;
 
 type Action<Argument, Result> =
-  /** Runs when the replica has applied all that was committed before the call, and has the level of the operation. */
+  /**
+   * Runs once the replica has applied all that was committed before the call, and the shard has the operation's feature
+   * level.
+   */
   | { readonly run: Run<Argument, Result> }
   /** Runs immediately, and builds the whole answer. */
   | { readonly answer: Run<Argument, ObjectAnswer> }
   | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
 
 /**
- * `work` is the operation's row in the gate's table (run/gate.ts). With `isBackground`, it waits for a slice of
- * background work.
+ * How an operation is handled. `work` is its row in the table of run/gate.ts, which says when it may run. With
+ * `isBackground`, it first waits for a background time slice.
  */
 type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: true } & Action<Argument, Result>;
 
-/** The gRPC service answers `caller`, because only it knows the caller. `inside` is a call of an object. */
+/**
+ * The operations that have a handler here. The gRPC service answers `caller`, because only it knows the caller, and
+ * `inside` wraps an effect's call to an object.
+ */
 type Handled = Exclude<OperationName, "caller" | "inside">;
 
 const FAILING_MAX = 100;
@@ -107,7 +113,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // The inbox checks the gate itself, because a draining shard still accepts its own messages.
+  // "control" always passes the gate. The inbox checks for itself, because a shard that is frozen for a split still
+  // accepts its own messages.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   attempts: { work: "control", run: takeAttempts },
   status: {
@@ -182,13 +189,19 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   retire: { work: "control", run: retire },
 };
 
-/** The types of `HANDLERS` and `OPERATIONS` make sure that the parser and the handler of a name fit each other. */
+/**
+ * Returns the parser and handler of an operation. The cast is safe, because the types of `HANDLERS` and `OPERATIONS`
+ * make both fit each other.
+ */
 function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, unknown> } | undefined {
   if (!Object.hasOwn(HANDLERS, name)) return undefined;
   return { spec: OPERATIONS[name as Handled], handler: HANDLERS[name as Handled] as Handler<unknown, unknown> };
 }
 
-/** An unknown operation passes the gate, so that its sender gets the error immediately. */
+/**
+ * Returns an operation's row in the table of run/gate.ts. An unknown operation never waits, so that its sender gets the
+ * error immediately.
+ */
 export function workOfOperation(name: string): Work {
   return lookUp(name)?.handler.work ?? "control";
 }
@@ -295,7 +308,10 @@ function failingOf(task: Task): FailingTask {
   };
 }
 
-/** From the second key on, prefetches a few objects at a time, because large ones end the page early. */
+/**
+ * Prefetches the next objects of an export page, from the second key on. It takes only a few at a time, because large
+ * objects end the page early.
+ */
 function prefetchNext({ data }: ShardMachine, type: string, keys: readonly string[], at: number) {
   if (at % PREFETCHED_OBJECTS !== 1) return undefined;
   const waits = keys.slice(at, at + PREFETCHED_OBJECTS).flatMap((key) => data.tables.objects.prefetch(type, key) ?? []);
@@ -308,7 +324,10 @@ function prefetchNext({ data }: ShardMachine, type: string, keys: readonly strin
  */
 const EXPORT_PAGE_MS = 500;
 
-/** Each record is one step, so commands may run between two records, as they do between two pages. */
+/**
+ * Reads one page of an export. It yields between records, so commands may run between two records, as they do between
+ * two pages.
+ */
 async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<EncodedRecord[]> {
   const { type, after, exact, withStamps = false } = page;
   const hasRevisions =
@@ -320,7 +339,8 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
   const endMs = replica.env.now() + EXPORT_PAGE_MS;
   for (const [at, key] of keys.entries()) {
     if (bytes >= (page.bytes ?? PAGE.bytes) || (records.length > 0 && replica.env.now() >= endMs)) break;
-    // An empty page ends the export, so the first object must not be removed during a wait.
+    // Do not wait before the first record. If the objects were removed meanwhile, the page would be empty, which ends
+    // the export.
     const wait = records.length === 0 ? undefined : (prefetchNext(machine, type, keys, at) ?? replica.nextStep?.());
     if (wait !== undefined) {
       await wait;
@@ -354,7 +374,8 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
     };
     records.push(record);
     bytes += state.length + key.length + sizeOfParts(record);
-    // Finding out that a collection is too large for its record can take reading a whole page of rows.
+    // End the page after a large collection, because finding out that it is too large for its record can take reading a
+    // whole page of rows.
     if (collections.some(({ isLarge }) => isLarge)) bytes += PAGE.bytes;
   }
   return records;

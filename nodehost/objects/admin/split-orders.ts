@@ -37,7 +37,10 @@ export async function thaw({ splitId }: SplitOrder, { replica, options }: Reques
   await commit(replica, thawEntry(splitId), options.timeoutMs);
 }
 
-/** Resolves only if the shard is retired under this id, because the masters end the split on that answer. */
+/**
+ * Retires the parent shard of a split. Resolves only if the shard is retired under this split id, because the masters
+ * end the split on that answer.
+ */
 export async function retire(order: RetireOrder, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;
   const { splitId, children } = order;

@@ -1,9 +1,10 @@
 /**
- * Makes the first snapshot of a child from that of its sealed parent, in one pass and without a host.
+ * Creates the first snapshot of a split's child from the snapshot of its parent, in one pass and without a host. The
+ * parent must be sealed, so that nothing changes anymore that a child inherits.
  *
- * A child gets what belongs to the objects of its slots, and a copy of all that belongs to no object: the answers of
- * clients, counters, the last number of each sender, staged rows and garbage. In other words, it omits only what is
- * known to belong to its sibling.
+ * A child gets what belongs to the objects in its hash slots, and a copy of all that belongs to no object: the answers
+ * of clients, counters, the last message number of each sender, staged rows and garbage. In other words, it omits only
+ * what is known to belong to its sibling.
  *
  * Invariants: apart from the order of objects and rows, the result does not depend on the replica, or on the entries
  * that it has applied since the seal. Memory holds one chunk, and one bit for each collection and incarnation of the
@@ -39,14 +40,15 @@ const STEP_BYTES = 64 * 1024;
 export interface ChildOptions {
   readonly splitId: number;
   readonly firstSlot: number;
-  /** Inclusive. */
+  /** The child's last hash slot, inclusive. */
   readonly lastSlot: number;
   readonly nextStep?: NextStep;
 }
 
 /**
- * The payload of a child, which is frozen under the same split id and is at the parent's sealed index. Throws
- * DL_ERR_INVALID_OPERATION before the first byte unless the parent is sealed under that id, and MalformedError.
+ * Converts the snapshot of a split's parent into that of a child. The child starts frozen under the same split id, at
+ * the log index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent
+ * is sealed under that id, and MalformedError for an invalid snapshot.
  */
 export async function* childPayload(payload: Chunks, options: ChildOptions): Chunks {
   const child = new ChildSnapshot(options);
@@ -80,7 +82,7 @@ class ChildSnapshot {
   #reader = new ValueReader(this.#input);
   #keptFrom = 0;
   #keptTo = 0;
-  /** Position in `SECTIONS` of the one that is being written. */
+  /** The index in `SECTIONS` of the section that is being written. */
   #section = 0;
   #dividesAnswers = false;
 
@@ -107,7 +109,10 @@ class ChildSnapshot {
     this.#write((w) => writeHead(w, { ...parent, ...counts, index, level, announced, holds: [], split }));
   }
 
-  /** Objects and rows are many, so this allocates nothing for most of them. */
+  /**
+   * Copies a frame if it belongs to the child. There are many objects and rows, so this allocates nothing for most of
+   * them.
+   */
   onFrame(section: Section, bytes: Buffer, start: number, end: number): void {
     if (section !== SECTIONS[this.#section]) this.enter(SECTIONS.indexOf(section));
     if (bytes !== this.#input) {

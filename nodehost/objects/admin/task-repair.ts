@@ -12,7 +12,7 @@ import { isMessage, type Task } from "../state/task-store.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
-/** Bounds the extra rounds, because new tasks may keep failing, and the request must end. */
+/** The most rounds of `dropRenumbered`. New tasks may keep failing, and the request must end. */
 const ROUNDS_MAX = 20;
 
 export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<RepairedPage> {
@@ -79,7 +79,10 @@ function pageOf({ machine }: ReplicaPort, order: TaskRepair, isWanted: (task: Ta
   return tasks;
 }
 
-/** Returns the number of tasks that it has dropped, or that have run again. */
+/**
+ * Commits the repair of these tasks and objects. Returns the number of tasks that were dropped or scheduled for a
+ * retry.
+ */
 async function change(
   replica: ReplicaPort,
   { action, type = "" }: TaskRepair,
@@ -96,7 +99,7 @@ async function change(
   return action === "retry" ? tasks.length : tasks.length - missed;
 }
 
-/** The name of an effect selects its `run`, `done` and `failed`. */
+/** True if the task matches the name, or no name is given. An effect's name matches its `run`, `done` and `failed`. */
 export function hasName(task: Task, name: string | undefined): boolean {
   return name === undefined || name === shownName(task.name) || (isOfEffect(task) && name === effectOf(task));
 }

@@ -65,7 +65,7 @@ interface TimerRange {
   readonly withStamps?: boolean | undefined;
 }
 
-/** The timers of an object by name, also those that are due or have failed. */
+/** Returns a page of an object's timers in name order, including those that are due or have failed. */
 export function timerPage(machine: ShardMachine, stored: Stored | undefined, range: TimerRange): TimerPage {
   const { after, limit = PAGE_TIMERS, withStamps = false } = range;
   const incarnation = stored?.refs?.incarnation ?? 0;
@@ -97,7 +97,9 @@ interface Imported {
   readonly version: number;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Validates and returns the provenance (type version and id seed) of an imported alarm. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function importedAlarmProvenance(
   object: Imported,
   { wakeVersion, wakeSeed }: Plain,
@@ -112,7 +114,7 @@ function importedProvenance(object: Imported, given: Plain, oldSeed: string, wha
   return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Validates the timers of an imported record, and converts them to task changes. Throws DL_ERR_INVALID_ARGUMENT. */
 export function importedTimers(object: Imported, given: unknown): TaskChange[] {
   const { definition, level } = object;
   const { name: type, commands } = definition;
@@ -129,7 +131,8 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
       seedOfOldTimer(label, dueMs),
       `a timer of ${type}`,
     );
-    // The export of a keyspace that was rolled back has timers that wait for commands of the newer version.
+    // Accept an unknown command if a newer version stored the timer, as in the export of a keyspace that was rolled
+    // back.
     const isNewer = (provenance?.version ?? 0) > definition.version;
     if (typeof command !== "string" || command === ALARM || !(isNewer || Object.hasOwn(commands, command))) {
       const names = Object.keys(commands).join(", ");

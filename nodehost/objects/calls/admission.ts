@@ -24,11 +24,11 @@ export const NO_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
 
 export type Call = Omit<MethodCall, "shardId">;
 
-/** A call that may run, unless the state refuses it. */
+/** A call that has passed the admission checks. `authorize` may still refuse it, depending on the object's state. */
 export interface Admitted<Given extends Call = Call> extends Positioned {
   readonly call: Given;
   readonly method: Method;
-  /** False if `authorize` must still be asked, on the state that the call uses. */
+  /** False if `authorize` reads the object's state, and so must still be called on the state that the call uses. */
   readonly isDecided: boolean;
 }
 
@@ -45,7 +45,10 @@ export class Admission {
     this.#rights = new Rights(application);
   }
 
-  /** Throws unless the call may run. `isInside` marks a call from an effect, which needs no permission. */
+  /**
+   * Finds a call's method, and throws unless the call may run. `isInside` marks a call from an effect, which needs no
+   * permission.
+   */
   admit<Given extends Call>(call: Given, position = 0, isInside = false): Admitted<Given> {
     const { type, key, name, args, needsSchema } = call;
     checkKey(key);
@@ -89,14 +92,16 @@ export class Admission {
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
-  /** Throws if the caller may not follow the collection, whatever the state is. */
+  /**
+   * Prepares a read for `follow`. Throws if the caller may not follow the collection, regardless of the object's state.
+   */
   admitReader(followed: PageRequest, call: Call): FollowRead {
     const definition = this.definition(followed.type);
     if (call.needsAuthorize === true) demandAuthorize(definition);
     return new FollowRead({ rights: this.#rights, application: this.#application }, definition, followed, call);
   }
 
-  /** Throws UnknownMethod. */
+  /** Returns the definition of a type. Throws UnknownMethod if this host has none. */
   definition(type: string, name?: string): ObjectDefinition {
     const definition = this.#replica.machine.definitions.get(type);
     if (definition !== undefined) return definition;
@@ -108,13 +113,16 @@ export class Admission {
     return new UnknownMethod(`${PHRASES.unknownType(type)}, expected ${known}`, type, name);
   }
 
-  /** Calls `authorize` on the state that a command is about to get. Only `confirm` may turn a denial into an error. */
+  /**
+   * Calls `authorize` on the state that a command is about to get. That state may be uncommitted, so a denial must be
+   * checked with `confirm` before it is reported.
+   */
   allows({ call, method: { definition } }: Admitted, subject: Pick<Subject, "state">): boolean {
     const state = readOnly(() => subject.state(definition));
     return this.#rights.allows(definition, call, state);
   }
 
-  /** Throws if the committed state refuses the caller of a command. */
+  /** Calls `authorize` on the committed state, and throws if it refuses the command's caller. */
   confirm({ call, method }: Admitted): void {
     const { machine } = this.#replica;
     const stored = machine.find(call.type, call.key);
@@ -136,7 +144,7 @@ export class Admission {
     try {
       return this.#rights.admits(method.definition, call);
     } catch (error) {
-      // The command has run, so its caller must not be told that it was rejected.
+      // An earlier attempt of this command was applied, so its caller must not be told that it was rejected.
       if (method.kind === "command" && this.#wasAnswered(call)) return false;
       throw this.#counted(error, call, method);
     }
@@ -161,7 +169,10 @@ export class Admission {
   }
 }
 
-/** The web server has checked its own copy of the definition, which may be newer than this host's. */
+/**
+ * Refuses a browser client's call if the type has no `authorize` on this host. The web server has checked only its own
+ * copy of the definition, which may be newer.
+ */
 function demandAuthorize({ name, authorize }: ObjectDefinition): void {
   if (authorize === undefined)
     throw invalid(`${name} is not open to browser clients: its definition on the hosts has no authorize`);

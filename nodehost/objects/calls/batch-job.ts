@@ -1,23 +1,29 @@
-/** Spreads the calls of one batch over the slices of a shard's queue. */
+/** Spreads the calls of one batch over several time slices of a shard's queue. */
 
 import type { OpError } from "../../../shared/errors.js";
 import type { Job, JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
 export interface BatchWork<Call> {
-  /** Must exhaust `calls`, an iterator that stops when the slice ends. Returns a promise if it may iterate asynchronously. */
+  /**
+   * Runs the calls of one time slice. It must exhaust `calls`, an iterator that stops when the slice ends, and return a
+   * promise if it may iterate asynchronously.
+   */
   run(calls: Iterable<Call>): Promise<unknown> | undefined;
   reject(calls: readonly Call[], error: OpError): void;
 }
 
-/** The job is its own iterator, because a generator would cost more than all the rest of the scheduling. */
+/**
+ * A job that runs a batch of calls across time slices. It is its own iterator, because a generator would cost more than
+ * all the rest of the scheduling.
+ */
 export class BatchJob<Call> implements Job, IterableIterator<Call> {
   readonly limit: JobLimit;
   readonly #calls: readonly Call[];
   readonly #now: () => TimeMs;
   readonly #work: BatchWork<Call>;
   #next = 0;
-  /** The first call of the current slice, and the slice's end. */
+  /** The index of the first call of the current time slice, and the time at which that slice ends. */
   #first = 0;
   #endMs: TimeMs = 0;
   #isIterating = false;

@@ -2,12 +2,13 @@
  * The path that every call takes, whether it comes from gRPC, HTTP, a browser client, an effect or the embedded host. A
  * single call is a batch of one.
  *
- *   #enter     asks the gate: the batch runs, waits for the end of a split, or goes to the shard's children
+ *   #enter     asks run/gate.ts: the batch runs, waits for the end of a split, or goes to the shard's children
  *   #admitAll  checks each call (admission.ts), and reads its object from disk if that is necessary
  *   #commands  go to the executor, after one check that this replica is the runner
- *   #queries   are answered here (reads.ts), after one read point
+ *   #queries   are answered here (reads.ts), after one linearizable read barrier
  *
- * `authorize`, commands and queries are application code, so each runs in the slices of its own queue (shard-queue.ts).
+ * `authorize`, commands and queries are application code, so each runs in time slices of its own queue
+ * (shard-queue.ts).
  *
  * Invariants: each call ends exactly once, by `answer`, `fail`, `failAll` or `lookUp` of its batch, and no call waits
  * for another call of the batch. A call that need not wait costs no promise of its own. Each code path that waits is a
@@ -42,8 +43,8 @@ import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
 
 /**
- * A command runs again only if the caller's rights have changed, so reaching this many rounds means that `authorize` is
- * inconsistent.
+ * The most runs of a command whose `authorize` reads the state. It runs again only if the caller's rights have changed,
+ * so reaching this limit means that `authorize` is inconsistent.
  */
 const ROUNDS_MAX = 10;
 
@@ -72,7 +73,10 @@ export interface CallParts {
 
 const lookUpNow: LookUp = async (find) => find();
 
-/** A batch of one call, which settles a promise. Only such a call can be an operation, because its sender's role was checked. */
+/**
+ * A batch of one call, which settles a promise. Only such a call may be a shard operation (admin/shard-operations.ts),
+ * because its sender's role was checked.
+ */
 class SingleCall implements Batch {
   readonly calls: readonly [ObjectCall];
   readonly #options: ObjectCallOptions;
@@ -118,7 +122,7 @@ class SingleCall implements Batch {
 export class Calls {
   readonly #replica: ReplicaPort;
   readonly #parts: CallParts;
-  /** The calls that wait for their turn to ask `authorize`. */
+  /** The calls that wait for a time slice in which to call `authorize`. */
   readonly #admissions: ShardQueue;
 
   constructor(replica: ReplicaPort, parts: CallParts) {
@@ -127,7 +131,7 @@ export class Calls {
     this.#admissions = new ShardQueue(parts.slices, replica.shardId);
   }
 
-  /** Rejects with an OpError. */
+  /** Runs a single call, and resolves to its answer. Rejects with an OpError. */
   call(call: ObjectCall, options: ObjectCallOptions): Promise<ObjectAnswer> {
     return new Promise((resolve, reject) => this.#enter(new SingleCall(call, options, resolve, reject), options));
   }
@@ -141,7 +145,8 @@ export class Calls {
     const operation = batch instanceof SingleCall && isOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
     // An effect wraps its call of an object in the operation `inside`.
     const callsObjects = operation === undefined || operation.name === "inside";
-    // Whether a call is a query is not known yet, and a child shard may have methods that this host lacks.
+    // Treat every object call as a command here. Its method is not looked up yet, because after a split a child shard
+    // may have methods that this host lacks.
     const work = callsObjects ? "command" : workOfOperation(operation.name);
     const verdict = verdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
@@ -301,7 +306,7 @@ export class Calls {
     executor.add({ ...call, guard }, method, { ...arrival, recipient }, position);
   }
 
-  /** Never rejects. */
+  /** Answers queries after one shared linearizable read barrier. Never rejects. */
   async #queries(queries: readonly Accepted[], batch: Batch, options: CallOptions): Promise<void> {
     const arrivedMs = this.#replica.env.now();
     let ready = queries;
@@ -333,7 +338,9 @@ export class Calls {
     if (quiet.length > 0) reads.queue.add(new BatchJob(quiet, limit, slices.now, work));
   }
 
-  /** True if the object of the query has expired. The query is then answered later, or has failed. */
+  /**
+   * True if the query's object has expired. The query is then answered after the expiry is processed, or has failed.
+   */
   #waits(query: Admitted, batch: Batch, options: CallOptions, arrivedMs: number): boolean {
     const fail = (error: unknown): void => batch.fail(query.position, error);
     try {

@@ -33,7 +33,9 @@ export function checkFollowed({ name: type, collections = {} }: ObjectDefinition
   throw invalid(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
 }
 
-/** `known` has a property for each member of this kind that the type has. */
+/**
+ * Returns the error for an unknown query, collection or index. The keys of `known` are the valid names, which it lists.
+ */
 export function unknownMember(
   type: string,
   kind: "query" | "collection" | "index",
@@ -70,8 +72,8 @@ function rowReader(
 }
 
 /**
- * Returns the key that precedes the last `count` rows that `follow` delivers. Only a bounded number of fractional keys
- * is skipped, so a collection with more of them at its end yields fewer rows.
+ * Returns the key that precedes the last `count` rows with integer keys, which are the rows that `follow` delivers.
+ * Only a bounded number of fractional keys is skipped, so a collection with more of them at its end yields fewer rows.
  */
 function keyBeforeLast(
   data: Pick<ShardData, "rowKeys">,
@@ -142,8 +144,8 @@ interface PageSource {
 }
 
 /**
- * Returns a follow-up request instead of a page if all scanned objects were omitted, because clients treat an empty
- * page as the last one.
+ * Returns one page of `find`. If all scanned objects were omitted, it returns a follow-up request instead, because
+ * clients treat an empty page as the last one.
  */
 export function foundPage(
   machine: ShardMachine,
@@ -189,15 +191,16 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
     const { value, refusal } = answerOf(decodeIndexValue(place).rest);
     return refusal === undefined ? { place, value } : { place, value, refusal };
   } catch (error) {
-    // With DL_ERR_VERSION the client asks another replica for the whole page.
+    // Fail the whole page on DL_ERR_VERSION, so that the client asks another replica for it.
     if (!isOpError(error) || error.code === "DL_ERR_VERSION") throw error;
     return { place, error: { code: error.code, detail: detailOf(error) } };
   }
 }
 
 /**
- * Undefined if the shard has no objects of the type. During an upgrade, this uses the shard's stored indexes rather
- * than those in this host's code, because they are the ones that the commands keep up to date.
+ * Returns the index for `find`, or undefined if the shard has no objects of the type. Throws if the index is not built
+ * yet. During an upgrade, this uses the shard's stored indexes rather than those in this host's code, because they are
+ * the ones that the commands keep up to date.
  */
 function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;

@@ -35,7 +35,7 @@ export class FollowRead {
   readonly #question: Question;
   readonly #isFromGateway: boolean;
   readonly #isAdmitted: boolean;
-  /** Tag of the state on which the caller was last allowed. */
+  /** The tag (`Rights.tagOf`) of the state on which `authorize` last allowed the caller. */
   #allowedAt: string | undefined;
 
   /** Throws if the request is invalid, or is refused regardless of the state. */
@@ -110,7 +110,10 @@ function countOf(readers: Readers): number {
   return [...readers.values()].reduce((sum, names) => sum + names.length, 0);
 }
 
-/** The answer reveals who is authorized, so only a sender that may name callers can ask. */
+/**
+ * Validates the list of users for whom a web server reads a page. The answer reveals which of them are authorized, so
+ * only a web server may send such a list.
+ */
 function checkReaders(readers: unknown, isFromGateway: boolean): void {
   if (!isFromGateway) throw invalid("only a web server that serves pages can name the readers of follow");
   const areNames = (names: unknown): boolean =>

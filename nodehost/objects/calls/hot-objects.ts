@@ -6,7 +6,10 @@ import { objectOf } from "../state/task-store.js";
 /** An object becomes hot once its queries have taken `HOT_MS` within one period, and stays hot until the next period ends. */
 const PERIOD_MS = 1_000;
 const HOT_MS = 50;
-/** Cheaper queries are not counted. That keeps them fast, and bounds the number of objects in a period. */
+/**
+ * Queries that take less time than this are not counted. That keeps them fast, and bounds the number of objects per
+ * period.
+ */
 export const COUNTED_MS_MIN = 0.2;
 
 export class HotObjects {

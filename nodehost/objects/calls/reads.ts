@@ -1,8 +1,9 @@
 /**
- * Everything that reads objects for a caller: queries, watches, `keys`, `find`, `exists` and `follow`. Any replica serves them.
+ * Everything that reads objects for a caller: queries, watches, `keys`, `find`, `exists` and `follow`. Any replica
+ * serves them.
  *
- * Invariant: an answer is computed in one synchronous step, after a read point, and only if the gate allows it at that
- * moment.
+ * Invariant: an answer is computed in one synchronous step, after a linearizable read barrier (`readPoint`), and only
+ * if the gate (run/gate.ts) allows it at that moment.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -44,8 +45,8 @@ import type { SplitCalls } from "./split-calls.js";
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
 /**
- * A page of `find` or `follow` ends after this much application code. It is longer than a slice, because each further
- * page costs a round trip.
+ * A page of `find` or `follow` ends after application code has run for this long. That is longer than a normal time
+ * slice, because each further page costs a round trip.
  */
 const PAGE_MS = 25;
 
@@ -59,9 +60,9 @@ export interface ReadParts {
 }
 
 export class Reads {
-  /** The reads that have their read point, and wait for their turn. */
+  /** The reads that have passed their linearizable read barrier, and wait for a time slice. */
   readonly queue: ShardQueue;
-  /** The queries of hot objects wait in a queue of their own. Undefined until a query is costly. */
+  /** A separate queue for the objects with expensive queries. Undefined until a query is expensive. */
   hot: { readonly objects: HotObjects; readonly queue: ShardQueue } | undefined;
   readonly #replica: ReplicaPort;
   readonly #parts: ReadParts;
@@ -101,7 +102,7 @@ export class Reads {
     return () => env.now() >= endMs;
   }
 
-  /** Runs a query that has had its read point. */
+  /** Runs a query that has passed its linearizable read barrier. */
   answer(query: Admitted, arrivedMs: number): ObjectAnswer {
     this.#checkReadable("query");
     return this.#query("query", query, arrivedMs);
@@ -125,7 +126,7 @@ export class Reads {
     if (!isDecided) admission.demand(call, method, state);
     const { damagedReads } = machine;
     const { answer } = application.run(method, call, subject);
-    // The application may have caught the error of a damaged row.
+    // Fail the query if it has read a corrupt row, even if the application has caught that error.
     machine.throwIfDamaged(damagedReads);
     const endMs = env.now();
     counters.count(method, call.key, answer.kind, endMs - arrivedMs);
@@ -144,8 +145,9 @@ export class Reads {
   }
 
   /**
-   * Returns a test for the objects of a type that this listing must skip, according to the gate. An object that is too
-   * new is skipped only if no replica has its version. Otherwise the client gets the page from that replica.
+   * Returns a predicate for the objects of a type that a listing must skip: those that have expired, or that a newer
+   * version wrote. The latter are skipped only if no replica has their version. Otherwise the client gets the page from
+   * that replica.
    */
   leftOut(work: "keys" | "find", type: string): IsLeftOut {
     const { machine } = this.#replica;
@@ -162,7 +164,10 @@ export class Reads {
     };
   }
 
-  /** Fills the page from several reads if objects are left out, because clients treat a short page as the last one. */
+  /**
+   * Lists a page of keys. If objects are left out, it fills the page from further reads, because clients treat a short
+   * page as the last one.
+   */
   async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
     this.#parts.admission.admitListing(type, caller);
     const options = await this.#parts.splitCalls.wait("keys", given);
@@ -220,7 +225,10 @@ export class Reads {
     return this.read("follow", options, page, { type: followed.type, key: followed.key });
   }
 
-  /** The query runs again only when its own object has changed. The same holds for an `authorize` that uses the state. */
+  /**
+   * Watches a query. The query runs again only when its own object has changed, as does an `authorize` that reads the
+   * state.
+   */
   watch(query: Uint8Array, { callerOf, needsAuthorize, ...options }: ObjectWatchOptions): Values {
     const { admission, splitCalls } = this.#parts;
     const named = { ...decodeWatchQuery(query), needsAuthorize };
@@ -244,7 +252,7 @@ export class Reads {
     return this.#watch(call, options, () => this.#query("watch", query()));
   }
 
-  /** Watches the end of a collection. */
+  /** Watches the last key of a collection, so that `follow` learns of new rows. */
   #watchEnd(followed: PageRequest, call: Call, options: ObjectWatchOptions): Values {
     const read = this.#perDefinition(followed.type, () => this.#parts.admission.admitReader(followed, call));
     const tail = (machine: ShardMachine) => encodeValue(read().tail(machine), "follow");
@@ -270,9 +278,10 @@ export class Reads {
     const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
-      // A value from after the freeze would have an index that the child has not reached.
+      // Send nothing while the shard is frozen for a split. The value would have a log index that the child has not
+      // reached.
       if (verdictOf("watch", machine) === "waits") return UNCHANGED;
-      // The reader opens the watch again, at the child shard if it knows the child.
+      // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
       checkStillRuns("watch", machine);
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;

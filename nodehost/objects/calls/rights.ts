@@ -41,7 +41,9 @@ export function readOnly(state: () => Tree): AuthorizeContext<Tree> {
 
 export class Rights {
   readonly #application: Application;
-  /** Types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper does. */
+  /**
+   * The types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper function does.
+   */
   readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
   /** A placeholder context that detects whether `authorize` reads the state before the state is available. */
@@ -60,13 +62,16 @@ export class Rights {
     return (definition.authorize?.length ?? 0) > 3 || this.#stateReaders.has(definition);
   }
 
-  /** Returns true if the caller is allowed regardless of the state, and false if the state decides. Throws like `demand`. */
+  /**
+   * Calls `authorize` without the state. Returns true if the caller is allowed regardless of the state, and false if
+   * the verdict depends on it. Throws like `demand` if the caller is refused.
+   */
   admits(definition: ObjectDefinition, question: Question): boolean {
     if (definition.authorize === undefined) return true;
     if (this.usesState(definition)) return false;
     const probes = this.#probes;
     const verdict = this.#application.authorize(definition, question, this.#probe);
-    // Ignore the verdict, even if `authorize` has caught the error of the probe.
+    // `authorize` has tried to read the state, so ignore its verdict, even if it has caught the probe's error.
     if (this.#probes !== probes) {
       this.#stateReaders.add(definition);
       return false;
@@ -75,21 +80,24 @@ export class Rights {
     return true;
   }
 
-  /** Throws DL_ERR_NOT_AUTHORIZED, or DL_ERR_COMMAND_FAILED if `authorize` throws. */
+  /** Calls `authorize`. Throws DL_ERR_NOT_AUTHORIZED if it refuses, or DL_ERR_COMMAND_FAILED if it throws. */
   demand(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): void {
     const verdict = this.#application.authorize(definition, question, context);
     if (verdict !== true) throw this.#errorOf(verdict, definition, question);
   }
 
-  /** Does not report an exception of `authorize`. After a denial the caller must call `demand`, which reports it. */
+  /**
+   * True if `authorize` allows the call. An exception counts as a denial and is not reported, so after a denial the
+   * caller must call `demand`, which reports it.
+   */
   allows(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): boolean {
     return this.#application.authorize(definition, question, context) === true;
   }
 
   /**
-   * A tag identifies the state of an object and the code that authorizes it, so that an approval can be cached until
-   * one of them changes. A command that changes only rows keeps the tag. The tag is random, so it reveals nothing about
-   * the state, and no other replica or process has the same one.
+   * Returns a tag that identifies an object's state and the code that authorizes it, so that an approval can be cached
+   * until either changes. A command that changes only rows keeps the tag. The tag is random, so it reveals nothing
+   * about the state, and no other replica or process has the same one.
    */
   tagOf(definition: ObjectDefinition, stored: Stored | undefined): string {
     const state = stored?.state ?? definition;

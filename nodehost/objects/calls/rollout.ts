@@ -13,7 +13,7 @@ import { detailOf, invalidBecause, OpError } from "../../../shared/errors.js";
 /** The commands and queries of a module, by type. */
 export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
 
-/** The module of this host has no such type, or no such command or query. */
+/** The error for a type, command or query that this host's module does not define. */
 export class UnknownMethod extends OpError {
   readonly #type: string;
   readonly #name: string | undefined;
@@ -41,7 +41,10 @@ export interface RolloutOptions {
   readonly ask: (address: string, app: string, timeoutMs: number) => Promise<MethodNames>;
 }
 
-/** Shorter than one attempt of a client, which would otherwise consider this host unresponsive. */
+/**
+ * The timeout for asking the other hosts, and the minimum interval between such surveys. It is shorter than one attempt
+ * of a client, which would otherwise consider this host unresponsive.
+ */
 const ROUND_MS = 1_000;
 const HOSTS_MAX = 64;
 
@@ -54,14 +57,17 @@ interface Survey {
 
 export class Rollout {
   readonly #options: RolloutOptions;
-  /** By app. */
+  /** The latest survey of the other hosts' methods, by app. */
   readonly #surveys = new Map<string, Survey>();
 
   constructor(options: RolloutOptions) {
     this.#options = options;
   }
 
-  /** Resolves to the error for the caller. */
+  /**
+   * Resolves to the error for the caller: a retryable one if another host has the method, as during a rolling
+   * deployment.
+   */
   async explain(app: string, unknown: UnknownMethod): Promise<OpError> {
     const { env } = this.#options;
     const survey = this.#surveys.get(app) ?? { startedMs: -Infinity, done: Promise.resolve(), names: new Map() };

@@ -1,6 +1,7 @@
 /**
- * The calls that reach a frozen shard, on any replica. They wait until it is thawed or retired, and a retired shard
- * forwards them to the child that has their key.
+ * Handles the calls that reach any replica of a shard that is frozen for a split. They wait until the shard is thawed
+ * (it serves calls) or retired (its children have taken over). A retired shard forwards them to the child that owns
+ * their key.
  *
  * Invariant: a forwarded call keeps the id, the caller and the checks with which it arrived. The host's certificate may
  * name any caller and send any operation, so forwarding must not give an object call those privileges.
@@ -25,7 +26,7 @@ import { Waits } from "../run/waits.js";
 import { shardStateOf } from "../state/shard-state.js";
 import { childOf } from "../state/split.js";
 
-/** All calls wait for the same event. */
+/** The name of the only event for which calls wait here: the next change of the shard's state. */
 const NEXT_STATE = "";
 
 type Query = Omit<ObjectCall, "shardId">;
@@ -41,16 +42,17 @@ export class SplitCalls {
     this.#waits = new Waits(replica.env, `too many calls wait for the split of shard ${replica.shardId}`);
   }
 
-  /** Call it when the state of the shard may have changed. */
+  /** Resumes the waiting calls so that they check again. Must be called when the shard's state may have changed. */
   review(): void {
     const { env, machine, peers, shardId } = this.#replica;
     const state = shardStateOf(machine);
     this.#frozenSinceMs = state === "frozen" ? (this.#frozenSinceMs ?? env.now()) : undefined;
     this.#waits.end(NEXT_STATE);
-    // The first lookup connects the host to the registry, which lists the keyspace of a parent shard only until the
-    // split.
+    // Do a lookup now, only to connect the host to the shard registry. The registry lists the keyspace of a parent
+    // shard only until the split.
     if (state === "frozen" || state === "retired") peers.shardOf(shardId, "");
-    // The last snapshot and the log still hold the objects, and too few entries will follow to trigger a compaction.
+    // Compact now. The last snapshot and the log still contain the objects, and too few entries will follow to trigger
+    // a compaction.
     if (state === "retired") env.timers.soon(() => this.#replica.compact?.());
   }
 
@@ -63,7 +65,7 @@ export class SplitCalls {
     this.#waits.close(code);
   }
 
-  /** Resolves when the gate no longer makes this work wait. The result is the options with the remaining timeout. */
+  /** Resolves, to the options with the remaining timeout, when the split no longer makes this kind of request wait. */
   async wait<Options extends CallOptions>(work: Work, given: Options, calls = 1): Promise<Options> {
     const { machine, shardId } = this.#replica;
     let options = given;
@@ -84,8 +86,8 @@ export class SplitCalls {
       const { value, refusal, index } = await peers.call(sent, signal ? { timeoutMs, signal } : { timeoutMs });
       return refusal === undefined ? { value, index } : { value, refusal, index };
     } catch (error) {
-      // This host is closing. A client does not repeat a canceled call, because it assumes that it canceled the call
-      // itself.
+      // The call was canceled because this host is closing, so report a closed shard instead. A client does not retry a
+      // canceled call, because it assumes that it canceled the call itself.
       if (!isOpError(error) || error.code !== "DL_ERR_CANCELED" || signal?.aborted === true) throw error;
       throw new OpError("DL_ERR_SHARD_CLOSED", undefined, { cause: error });
     }
@@ -106,11 +108,14 @@ export class SplitCalls {
     });
   }
 
-  /** The form in which the child's gRPC service gives the call the same caller and checks (grpc/object-calls.ts). */
+  /**
+   * Rewrites a call so that the child shard's gRPC service gives it the same caller and checks (grpc/object-calls.ts).
+   */
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
     if (typeForBrowser(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
-    // On the wire an empty name is the same as no name, and `authorize` may trust a caller that has no name.
+    // Do not forward an empty caller name. On the wire it equals no name, and `authorize` may trust a caller without a
+    // name.
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_MARK + type };
@@ -123,8 +128,8 @@ export class SplitCalls {
 }
 
 /**
- * This is not a generator, because a generator's `return` would queue behind a pending `next`, and it would keep the
- * last answer in memory.
+ * Returns a watch that calls `open` at its first `next`. This is not a generator, because a generator's `return` would
+ * queue behind a pending `next`, and it would keep the last answer in memory.
  */
 function lazyWatch(given: AbortSignal | undefined, open: (signal: AbortSignal) => Promise<Values>): Values {
   return {

@@ -42,7 +42,7 @@ export interface AttemptParts {
   now(): number;
   keyspace?(): string | undefined;
   mark(task: EffectTask): void;
-  /** The attempt blocks the event loop, or has just done so. */
+  /** Called when the attempt is blocking the event loop, or has just done so. */
   onBlocks(attempt: Attempt): void;
   /** Called when the attempt ends. If there is a completion, the effect is over, regardless of the answer. */
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
@@ -51,7 +51,7 @@ export interface AttemptParts {
 export class Attempt implements Scope {
   readonly task: EffectTask;
   readonly effect: EffectDefinition;
-  /** Counts from 1. */
+  /** The number of this attempt, starting at 1. */
   readonly number: number;
   readonly claimedMs: number;
   state: "claimed" | "running" | "ended" = "claimed";
@@ -60,7 +60,7 @@ export class Attempt implements Scope {
   readonly #parts: AttemptParts;
   #timer: TimerHandle | undefined;
   #isInCall = false;
-  /** Created lazily, because it costs more than the rest of an attempt. */
+  /** The controller of the attempt's signal. Created lazily, because it costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
   #reason: Error | undefined;
   #endTrace: ((reason: Error) => void) | undefined;
@@ -111,7 +111,10 @@ export class Attempt implements Scope {
     );
   }
 
-  /** The trace ends with the attempt, because a `run` that ignores its signal may never settle. */
+  /**
+   * Runs `call` in a diagnostics trace. The trace also ends when the attempt is aborted, because a `run` that ignores
+   * its signal may never settle.
+   */
   #trace(call: () => Promise<unknown>): Promise<unknown> {
     const { type, key } = this.task;
     const context = { keyspace: this.#parts.keyspace?.(), type, key, name: effectOf(this.task), attempt: this.number };
@@ -253,7 +256,7 @@ export interface FailedAttempt {
   readonly answer: Answer;
 }
 
-/** Tells the application's tracker and the operators about attempts of effects that have not succeeded. */
+/** Passes the error of a failed effect attempt to the application's `onError` handler. */
 export function trackAttempt(failures: Failures, { task, attempt, answer }: FailedAttempt, isFinal: boolean): void {
   const { type, key, name, label: id } = task;
   failures.track(answer, { kind: "effect", type, key, name, id, attempt, ...(isFinal && { isFinal }) });

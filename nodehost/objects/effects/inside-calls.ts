@@ -1,10 +1,11 @@
 /**
  * The calls that effects make with `object(Type, key)`. Like messages they come from the application itself, so they
- * have no caller, skip `authorize`, and may run internal commands. Each travels as an operation on the shard, which only
+ * have no caller, skip `authorize`, and may run internal commands. Each is wrapped in a shard operation, which only
  * hosts and administrators may send, and has an id like any command, so it is applied once.
  *
- * Invariant: a call of the effect's own object names the incarnation that has started the effect, and reaches no other.
- * The abort of the attempt cannot ensure that, because the call may already be in flight.
+ * Invariant: a call to the effect's own object names the incarnation (state/stored-object.ts) that started the effect,
+ * so it never reaches an object that was removed and created again. Aborting the attempt cannot ensure that, because
+ * the call may already be in flight.
  */
 
 import { OptionCheck } from "../../../shared/access/option-check.js";
@@ -26,7 +27,10 @@ import type { EffectTask } from "../state/task-store.js";
 
 const KEYSPACE_POLL_MS = 50;
 const HOLD_POLL_MS = 20;
-/** After these errors of the local replica, another one may answer. */
+/**
+ * The errors of the local replica after which the call is retried through the client, because another replica may
+ * answer.
+ */
 const ELSEWHERE: readonly string[] = [
   "DL_ERR_NOT_LEADER",
   "DL_ERR_SHARD_NOT_READY",
@@ -61,8 +65,8 @@ export class InsideCalls {
   }
 
   /**
-   * Warns about the options that a client would refuse, and ignores them, because effects written for version 0.3 may
-   * pass anything.
+   * Validates the options of an effect's `object()` call. Options that a client would refuse are ignored with a
+   * warning, because effects written for version 0.3 may pass anything.
    */
   optionsOf(given: unknown): ObjectOptions {
     if (given === undefined) return NO_OPTIONS;
@@ -83,7 +87,7 @@ export class InsideCalls {
     return options;
   }
 
-  /** `signal` belongs to the effect's attempt. */
+  /** Calls an object on behalf of `effect`. `signal` is the abort signal of the effect's attempt. */
   async call(message: Message, effect: EffectTask, signal: AbortSignal, options: ObjectOptions): Promise<ObjectAnswer> {
     const { type, key, name, args } = message;
     const isOwn = type === effect.type && key === effect.key;
@@ -128,9 +132,9 @@ export class InsideCalls {
     const leftMs = (): number => Math.max(1, Math.ceil(endMs - env.now()));
     if (call.shardId !== shardId) {
       const answer = await peers.call(call, { timeoutMs: leftMs(), signal });
-      // Wait while a backup holds this shard. The backup may have pinned the other shard before this call, and pins
-      // this shard during the hold. If the effect ended now, a restore would have neither the call nor an effect that
-      // repeats it.
+      // Delay the answer while a backup holds this shard (state/holds.ts). The backup may have snapshotted the other
+      // shard before this call, and snapshots this shard during the hold. If the effect ended now, a restore would have
+      // neither the call nor an effect that repeats it.
       while (this.#isHeld && env.now() < endMs && !signal.aborted) await pause(env.timers, HOLD_POLL_MS, signal);
       return answer;
     }
@@ -138,7 +142,7 @@ export class InsideCalls {
       return await this.#local(call, { timeoutMs: Math.min(leftMs(), LOCAL_MS), signal });
     } catch (error) {
       if (!isOpError(error) || !ELSEWHERE.includes(error.code) || env.now() >= endMs) throw error;
-      // The error of the second try must not claim that the first one had no effect.
+      // If the first try may have been applied, throw its error, because that of the second try could claim otherwise.
       return await peers.call(call, { timeoutMs: leftMs(), signal }).catch((second: unknown) => {
         throw error.outcome === "unknown" ? error : second;
       });

@@ -25,7 +25,10 @@ export interface Turns {
 
 export class EffectQueue {
   readonly #later = new TaskHeap<EffectTask>([]);
-  /** By type and name, then by incarnation. The one that was served last is at the end. */
+  /**
+   * The due effects, by type and effect name, then by the object's incarnation. In both maps, the most recently served
+   * comes last.
+   */
   readonly #due = new Map<string, Map<number, TaskQueue>>();
   #dueCount = 0;
 
@@ -63,8 +66,8 @@ export class EffectQueue {
       this.#queueOf(task).added.push(task);
       this.#dueCount += 1;
     }
-    // A Map's iterator also visits entries that are deleted and set again, so each iterator cycles until its objects
-    // have no free slots.
+    // A Map's iterator also visits entries that are deleted and set again. So each iterator cycles through its objects
+    // until none of them can start another effect.
     let round = Array.from(this.#due, ([effect, queues]) => ({ effect, queues, unvisited: queues.values() }));
     while (round.length > 0) {
       round = round.filter(({ effect, queues, unvisited }) => {

@@ -31,14 +31,17 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];
 const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
 
-/** `what` names the effect, and `level` is its shard's. Throws an error that names the path of the invalid part. */
+/**
+ * Encodes an effect's result. `what` names the effect, and `level` is the shard's feature level. Throws an error with
+ * the path of any part that cannot be stored.
+ */
 export function encodeResult(value: unknown, what: string, level: number): Uint8Array {
   return encodeData(value, `the result of ${what}`, LIMITS.objectResultBytesMax, level);
 }
 
 /**
- * The answer for a refusal that an effect has thrown or tried to make; undefined for any other error. A provider's
- * rejection must not be retried, so data that cannot be stored is replaced by the reason.
+ * Returns the answer for a `Refusal` that an effect has thrown or tried to construct, or undefined for any other error.
+ * A refusal must not be retried, so if its data cannot be stored, the data is replaced by the reason for that.
  */
 export function refusalAnswer(error: unknown, level: number): Answer | undefined {
   const refusal = intendedRefusal(error);
@@ -69,8 +72,8 @@ class DataCopier {
   readonly #path: unknown[] = [];
   readonly #owners: object[] = [];
   /**
-   * Each part takes at least one byte, so counting them stops the copy of a value that references the same parts many
-   * times.
+   * The number of values copied so far. Each takes at least one byte, so this count stops the copy of a value that
+   * references the same parts many times.
    */
   #parts = 0;
 
@@ -80,8 +83,8 @@ class DataCopier {
   }
 
   /**
-   * The application has no control over the fields of an instance (`inInstance`), so those follow JSON's rules:
-   * functions are dropped, and NaN becomes null.
+   * Copies one value. The application has no control over the fields of a class instance (`inInstance`), so those
+   * follow JSON's rules: functions are dropped, and NaN becomes null.
    */
   copy(value: unknown, inInstance: boolean): unknown {
     if (++this.#parts > this.#bytesMax) throw this.#refusal(`makes the value larger than ${this.#bytesMax} bytes`);
@@ -165,7 +168,10 @@ function has(value: object, method: string | symbol): boolean {
   return typeof Reflect.get(value, method) === "function";
 }
 
-/** The enumerable data properties. For an error, it adds the non-enumerable ones, which matter most. */
+/**
+ * Returns an instance's enumerable data properties. For an error it adds `name`, `message`, `cause` and `errors`, which
+ * are not enumerable but matter most.
+ */
 function dataOf(instance: object): (readonly [string, unknown])[] {
   const entries = Object.entries(Object.getOwnPropertyDescriptors(instance)).flatMap(([key, property]) => {
     const isShown = property.enumerable === true || (isError(instance) && (key === "cause" || key === "errors"));

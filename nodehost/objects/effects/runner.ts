@@ -50,15 +50,17 @@ const SLEEP_MAX_MS = 1_000;
 const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
 /**
- * No effect is taken from the queue while this many reports wait. Slots do not bound them, because effects that cannot
- * run are reported without taking a slot.
+ * No effect is taken from the queue while this many reports wait to be committed. The concurrency limits do not bound
+ * the reports, because effects that cannot run are reported without being started.
  */
 const REPORTS_MAX = 4_096;
 const SHORT_ERROR_CHARS = 100;
 const STALE_TASKS = 1_024;
-/** How long a stop waits for its last reports. The shard may have lost its quorum. */
+/**
+ * How long a planned stop waits to commit its last reports. It is short, because the shard may have lost its quorum.
+ */
 const REQUEUE_MS = 1_500;
-/** Interval at which reports are offered to a child that is frozen. */
+/** The retry interval for sending reports to a child shard that is still frozen after a split. */
 const CHILD_POLL_MS = 100;
 const LOST_CONTACT = "this host has lost contact with the shard";
 const ENDED = "the effect was canceled or has ended otherwise, or its object was removed";
@@ -75,7 +77,9 @@ export interface EffectParts extends Pick<AttemptParts, "application" | "inside"
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
-  /** Effects that are due and go before all others, because calls wait for them. */
+  /**
+   * Returns the due effects that run before all others, because calls to their expired objects are waiting for them.
+   */
   called(): Iterable<EffectTask>;
 }
 
@@ -86,31 +90,39 @@ function claimOf({ task, number }: Attempt): Claim {
 export class EffectRunner {
   readonly job: BackgroundJob;
   readonly stalls: StallWatch;
-  /** The synchronous start of an effect is application code, and hundreds may be due together. */
+  /**
+   * Spreads the starts of effects over time slices. Their synchronous part is application code, and hundreds may be due
+   * together.
+   */
   readonly #starts: ShardQueue;
   readonly #replica: ReplicaPort;
   readonly #parts: EffectParts;
   readonly #host: EffectHost;
   readonly #attemptParts: AttemptParts;
-  /** By task, from the claim until the report is applied. */
+  /** This replica's attempts by task id, from their claim until their report is applied. */
   readonly #attempts = new Map<number, Attempt>();
-  /** The attempts that hold a slot, and their number by incarnation and effect. */
+  /**
+   * The attempts that occupy a concurrency slot, and in `#slots` their number per object incarnation and effect name.
+   */
   readonly #holding = new Set<Attempt>();
   readonly #slots = new Map<string, number>();
   #unclaimed: Attempt[] = [];
   readonly #reports: Report[] = [];
   /**
-   * Only the runner has these two: the waiting effects, and the last heartbeat of each attempt that runs on another
-   * replica.
+   * Used only on the runner: `#queue` has the waiting effects, and `#heardMs` the time of the last heartbeat of each
+   * attempt that runs on another replica.
    */
   #queue: EffectQueue | undefined;
   readonly #heardMs = new Map<number, number>();
-  /** For one lease from this time, no other replica gives up the attempts of this one. */
+  /**
+   * The time at which this replica last renewed its lease. Until that lease ends, no other replica gives up its
+   * attempts.
+   */
   #renewedMs = Number.NEGATIVE_INFINITY;
   /** The `concurrency` of the effects that have one, by type and name. */
   readonly #concurrency = new Map<string, number>();
   #marked: TimerHandle | undefined;
-  /** Set by `requeueEffects`, and resolves its promise. */
+  /** Resolves the promise of `requeueEffects`. Set only while that promise is pending. */
   #onRequeued: (() => void) | undefined;
   #requeuing: Promise<void> | undefined;
   #isStopping = false;
@@ -163,11 +175,13 @@ export class EffectRunner {
     const attempt = this.#attempts.get(id);
     if (attempt !== undefined) this.#check(attempt);
     this.#heardMs.delete(id);
-    // Results that had piled up may have held effects back.
+    // A result may just have been processed. If too many results had piled up, waiting effects can start now.
     if (this.#queue?.isWaiting === true) this.job.wake();
   }
 
-  /** Call it when the definitions were replaced. Attempts that run keep their code. */
+  /**
+   * Reloads the concurrency limits after the object definitions were replaced. Running attempts keep their old code.
+   */
   redefine(): void {
     this.#concurrency.clear();
     for (const [type, { effects = {} }] of this.#replica.machine.definitions) {
@@ -176,14 +190,15 @@ export class EffectRunner {
     }
   }
 
-  /** Reads all effects from the machine again at the next step. */
+  /** Discards the queue, so that the next step reads all effects from the state machine again. */
   reset(): void {
     this.#resign();
     for (const attempt of this.#attempts.values()) this.#check(attempt);
   }
 
   /**
-   * Call it when the shard's state has changed. No replica could renew its claims meanwhile, so all leases start again.
+   * Must be called when the shard was frozen, thawed, retired or resumed. No replica could renew its claims before
+   * that, so all leases start again.
    */
   onShardState(): void {
     this.#resign();
@@ -236,7 +251,7 @@ export class EffectRunner {
   }
 
   /**
-   * Reports the requeues that an earlier shutdown could not commit, before this replica counts those attempts as dead.
+   * Reports the requeued attempts that an earlier shutdown could not commit, before this replica counts them as failed.
    */
   async #sendEarlier(unsent: UnsentRequeues): Promise<void> {
     const { shardId, machine } = this.#replica;
@@ -304,15 +319,16 @@ export class EffectRunner {
 
   #abandonAll(): void {
     for (const attempt of [...this.#holding]) {
-      // The other hosts may have been stopped together with this one.
+      // If this host is stopping, requeue the attempt. Contact may be lost only because all hosts are being stopped
+      // together.
       if (this.#host.isFinishing) this.#stop(attempt);
       else this.#drop(attempt, LOST_CONTACT);
     }
   }
 
   /**
-   * The step while the shard is frozen. A claim that was not applied before the freeze is refused, so the state machine
-   * says which attempts may begin.
+   * Replaces `#step` while the shard is paused or frozen for a split. A claim that was not applied before the freeze is
+   * refused, so only the attempts whose claim is in the state machine begin.
    */
   #stepWaiting(): void {
     this.#resign();
@@ -323,7 +339,10 @@ export class EffectRunner {
     }
   }
 
-  /** Any replica of a retired shard repeats its claims and reports at the children, until it has no attempt left. */
+  /**
+   * Replaces `#step` after a split. Every replica of the retired parent sends its heartbeats and reports to the child
+   * shards, until it has no attempt left.
+   */
   async #stepForwarding(): Promise<number | undefined> {
     const { env, machine } = this.#replica;
     this.stalls.check();
@@ -347,8 +366,8 @@ export class EffectRunner {
   }
 
   /**
-   * Takes slots for the due effects, and gives up attempts without a heartbeat. Returns the delay until the next step
-   * is needed.
+   * Claims the due effects that get a concurrency slot, and gives up attempts without a heartbeat. Returns the delay
+   * until the next step is needed.
    */
   #serve(): number | undefined {
     if (this.#parts.crashGuard.isReporting) return undefined;
@@ -384,7 +403,8 @@ export class EffectRunner {
     const removed = new Map<number, boolean>();
     for (const [id, heardMs] of this.#heardMs) {
       const task = this.#stored(id);
-      // The claim of an attempt that is being requeued may be applied before its report.
+      // Skip this replica's own attempts while it stops. Their claim may be applied before the report that requeues
+      // them.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
       // The masters remove a dead host's replica only long after its lease has ended. So a removed runner was moved on
       // purpose, and its attempt is requeued.
@@ -438,7 +458,8 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     if (this.#attempts.has(task.id)) return;
     const { runner } = task;
-    // An attempt that this replica has claimed but does not know must have died with an earlier process.
+    // If the claim names this replica, which does not know the attempt, the attempt died with an earlier process. Treat
+    // its lease as expired.
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
       this.#heardMs.delete(task.id);
@@ -514,7 +535,7 @@ export class EffectRunner {
     this.job.wake();
   }
 
-  /** Drops the attempt unless the shard still has its claim, or can get it. */
+  /** Drops the attempt unless the state machine still has its claim, or could still accept that claim. */
   #check(attempt: Attempt): void {
     // The children have the tasks of a retired shard, and decide which claims are still valid.
     if (this.#isForwarding) return;
@@ -548,7 +569,8 @@ export class EffectRunner {
   };
 
   #failed(task: EffectTask, attempt: number, answer: Answer, retryAfterMs = 0): void {
-    // The limit of attempts of a newer version is not known here.
+    // If the effect waits for a newer version, do not apply this host's attempt limit: that version may have another
+    // one.
     const effect = newerReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
     const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};
     const counted = attempt - (task.uncounted ?? 0);
@@ -572,8 +594,8 @@ export class EffectRunner {
   }
 
   /**
-   * True if errors must be shortened. When a provider goes down, all its effects fail, and their full errors can take
-   * more memory than the effects themselves.
+   * True if this effect's stored errors must be shortened to save heap. When an external service goes down, all effects
+   * that call it fail, and their full errors can take more memory than the effects themselves.
    */
   #isShortOfHeap(task: EffectTask): boolean {
     const { budgets, machine } = this.#replica;
@@ -595,7 +617,10 @@ export class EffectRunner {
       this.#warn(task, answer, "an effect was refused, and its definition has no `failed`");
   }
 
-  /** The exception is logged as a short text, because that of an HTTP client may hold whole requests and responses. */
+  /**
+   * Logs a rate-limited warning about an effect. The exception is logged as a short string, because an HTTP client's
+   * exception may contain whole requests and responses.
+   */
   #warn(task: EffectTask, { code, thrown }: Answer, message: string): void {
     const { env } = this.#replica;
     const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
@@ -618,8 +643,8 @@ export class EffectRunner {
   }
 
   /**
-   * Marks the effect as running for the crash guard, until the end of this turn. If the process is killed later, while
-   * the effect merely waits, the effect must not become a suspect.
+   * Names the effect in the crash marker, until the end of this event loop iteration. The marker is then cleared: if
+   * the process is killed while the effect merely waits, the effect must not be suspected of the crash.
    */
   readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);

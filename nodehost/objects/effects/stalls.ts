@@ -14,20 +14,26 @@ import type { Stall } from "../state/task-changes.js";
 import type { Attempt } from "./attempt.js";
 
 const CHECK_MS = 250;
-/** A shorter stall cannot make a lease expire, even with the heartbeat interval added. */
+/**
+ * The shortest event loop stall that is reported. A shorter stall cannot make a lease expire, even with the heartbeat
+ * interval added.
+ */
 const STALL_MS = 2_000;
 const REMEDY = "move the computation to a worker thread";
 
 export class StallWatch {
   /** The longest stall that is not in the log yet. */
   unannounced: Stall | undefined;
-  /** A stalled host has neither sent nor received heartbeats, so it gives up no attempt before this time. */
+  /**
+   * The end of a grace period after a stall. A stalled host has neither sent nor received heartbeats, so it treats no
+   * lease as expired before this time.
+   */
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   readonly #attempts: ReadonlySet<Attempt>;
   readonly #onStall: () => void;
-  /** The attempts that have blocked since the last check. */
+  /** The attempts that have blocked the event loop since the last check. */
   readonly #blockers = new Set<Attempt>();
   #timer: TimerHandle | undefined;
   #checkedMs = 0;
@@ -40,7 +46,7 @@ export class StallWatch {
     this.#onStall = onStall;
   }
 
-  /** Watches until no attempt runs. */
+  /** Starts checking for stalls periodically, until no attempt is running. */
   start(): void {
     // Do not watch under a test's timers, because their clock jumps.
     if (this.#timer !== undefined || this.#application.effects.options.timers !== undefined) return;
@@ -76,7 +82,10 @@ export class StallWatch {
     if (this.#blockers.size > 0) this.#blockers.clear();
   }
 
-  /** A replica has announced a stall. The entry may be an old one that is applied again. */
+  /**
+   * Extends the lease for a stall that a replica has announced in the log. The entry may be an old one that is
+   * replayed.
+   */
   onAnnounced({ ms, untilMs }: Stall): void {
     this.#application.effects.lease.grow(ms, untilMs - shardTime(this.#replica), this.#replica.env.now());
   }

@@ -27,7 +27,7 @@ export interface ServerEvent {
   readonly name?: string;
   /** The id of the event. */
   readonly index: number | string;
-  /** Without it, the event only sets the id with which an EventSource connects again. */
+  /** The event's data. Without it, the event only sets the id with which an EventSource reconnects. */
   readonly json?: string;
 }
 
@@ -43,7 +43,7 @@ interface FoundShards {
   readonly timeoutMs: number;
 }
 
-/** Resolves to the list of hits. */
+/** Runs `find` across the shards of a keyspace, and resolves to the hits as a JSON array. */
 export async function findJson(
   route: DataRoute,
   { shardIds, successors, timeoutMs }: FoundShards,
@@ -77,7 +77,10 @@ export interface Reader {
   readonly signal: AbortSignal;
 }
 
-/** Yields nothing, without a call of `onTail`, if the reader has `untilRemoved` and its object is gone. */
+/**
+ * Yields the rows of a followed collection as server-sent events. If the reader has set `untilRemoved` and the object
+ * is gone, it yields nothing and does not call `onTail`.
+ */
 export async function* followEvents(route: DataRoute, call: ObjectCall, reader: Reader): AsyncGenerator<ServerEvent> {
   const { lastId, onTail, signal } = reader;
   const asked = positionOf(optionsIn(call));
@@ -86,7 +89,8 @@ export async function* followEvents(route: DataRoute, call: ObjectCall, reader: 
   const followed = { type: call.type, key: call.key, collection: call.name };
   const transport = follower(route, async () => reader.shardId());
   if (position.last !== undefined) {
-    // A reader that lost its connection before the first row would otherwise begin at a later end, and miss rows.
+    // Send the starting position first. A reader that lost its connection before the first row would otherwise count
+    // `last` from a later end of the collection, and miss rows.
     await pageAt(transport, followed, position, signal);
     yield { index: cursorOf(position.born, position.after) };
   }

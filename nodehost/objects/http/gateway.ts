@@ -79,7 +79,10 @@ export async function serveObjects(host: ObjectHost, options: ServeObjectsOption
 interface Exchange {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
-  /** Only for a watch. Aborts when the reader leaves, or with the error when it loses its role. */
+  /**
+   * Set only for an event stream. It aborts when the client disconnects, or with an error when the client loses its
+   * role.
+   */
   readonly watch: AbortController | undefined;
 }
 
@@ -114,7 +117,7 @@ class Gateway {
     server.keepAliveTimeout = IDLE_MS;
     server.requestTimeout = REQUEST_MS;
     server.on(this.#guard === undefined ? "connection" : "secureConnection", (socket) =>
-      // Each pipelined request may listen for the end of the connection.
+      // Lift the listener limit, because each pipelined request may listen for the end of the connection.
       this.#waiting.add(socket.setMaxListeners(0)),
     );
     server.on("connection", () => this.#host.slicer.calls.onAccepted());
@@ -204,7 +207,7 @@ class Gateway {
     }
   }
 
-  /** A GET has no call id, so it cannot run a command. */
+  /** Sends the call to its shard. Only a POST gets a call id, so a GET cannot run a command. */
   #call(route: Route, call: ObjectCall, request: IncomingMessage, signal?: AbortSignal): Promise<ObjectAnswer> {
     if (request.method !== "POST") return route.call(call, signal);
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
@@ -279,7 +282,7 @@ class Gateway {
       socket.off("close", leave);
     }
     signal.throwIfAborted();
-    // Only this status ends an EventSource without an error.
+    // Answer an empty stream with 204, the only status that ends an EventSource without an error.
     if (!response.headersSent) response.writeHead(204, { "cache-control": "no-store" });
     response.end();
   }
@@ -329,7 +332,9 @@ async function sendEvent(
   if (!response.write(`${type}id: ${index}\n${data}\n`)) await once(response, "drain", { signal });
 }
 
-/** The name of an index may have characters that a header cannot. */
+/**
+ * Adds a warning header. It is percent-encoded, because the name of an index may have characters that a header cannot.
+ */
 function addWarning(response: ServerResponse, text: string): void {
   response.appendHeader("drumline-warning", text.toWellFormed().replace(/[^ -~]+/g, encodeURIComponent));
 }

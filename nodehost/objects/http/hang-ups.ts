@@ -1,11 +1,13 @@
 /**
- * Learns the timeout of HTTP callers from their hang-ups, because a request does not say how long its caller waits.
+ * Infers the timeout of HTTP callers from when they disconnect ("hang up"), because a request does not say how long its
+ * caller waits.
  *
- * If a shard keeps answering after most callers have left, its calls get the time for which those callers waited. The
- * ordinary load shedding then rejects the excess early. Only answered calls count, so an outage teaches nothing.
+ * If a shard keeps answering after most callers have left, the time that those callers waited becomes the timeout of
+ * its calls. The ordinary load shedding then rejects the excess early. Only answered calls count, so an outage does not
+ * change the timeout.
  *
- * Invariant: a caller may send a command and close the connection on purpose. So a hang-up cancels a call only while its
- * shard rejects calls for overload, and only if the caller had waited for the answer.
+ * Invariant: a caller may send a command and close the connection on purpose. So a disconnect cancels a call only while
+ * its shard rejects calls for overload, and only if the caller had waited for the answer.
  */
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { hasReason, isOpError } from "../../../shared/errors.js";
@@ -16,13 +18,19 @@ import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 const SLOW_MS = 250;
 /** A shard is forgotten when it has had no slow call and no rejection for this long. */
 const FORGET_MS = 5_000;
-/** Hang-ups are sustained if there are this many, over this time. */
+/** A timeout is inferred only after this many callers have disconnected, over at least this much time. */
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
-/** A learned timeout prevents the hang-ups that would confirm it. It must expire, because the callers may have changed. */
+/**
+ * How long an inferred timeout is used. It must expire: the callers may have changed, and while it applies, it prevents
+ * the disconnects that would confirm it.
+ */
 const LEARNED_MS = 60_000;
 /** The learned timeout is this share of the callers' wait, so that a late rejection still reaches its caller. */
 const WAIT_SHARE = 0.9;
-/** A shorter timeout would fail the calls of patient callers on an ordinary slow commit. */
+/**
+ * The lower bound of an inferred timeout. A shorter one would fail the calls of patient callers on an ordinary slow
+ * commit.
+ */
 const TIMEOUT_MIN_MS = 750;
 
 export interface CallerConnection {
@@ -82,7 +90,7 @@ export class HangUps {
   readonly #timeoutMs: number;
   readonly #shards = new Map<ShardId, SlowShard>();
 
-  /** No call gets more than `timeoutMs`. */
+  /** `timeoutMs` is the default timeout of a call, and the upper bound of an inferred timeout. */
   constructor(now: () => TimeMs, meter: Pick<OverloadMeter, "droppedHttpCalls">, timeoutMs: number) {
     this.#now = now;
     this.#meter = meter;

@@ -20,7 +20,7 @@ interface Allowed {
 export class OriginPolicy {
   readonly #origins: readonly string[];
   readonly #names: readonly string[];
-  /** Nearly all requests ask for the same name. */
+  /** The last `Host` header that was accepted. It is cached, because nearly all requests have the same one. */
   #lastOwn: string | undefined;
 
   /** `own` are the addresses of this host. Throws DL_ERR_INVALID_CONFIG. */
@@ -52,12 +52,15 @@ export class OriginPolicy {
   }
 }
 
-/** Returns false if the request is no CORS preflight. Browsers send those without credentials. */
+/**
+ * Answers a CORS preflight from an allowed origin, or returns false for any other request. Browsers send preflights
+ * without credentials.
+ */
 export function answerPreflight({ method, headers }: IncomingMessage, response: ServerResponse): boolean {
   if (method !== "OPTIONS" || !response.hasHeader("access-control-allow-origin")) return false;
   response.writeHead(204, {
     "access-control-allow-methods": METHODS,
-    // The origin is trusted, and its libraries add headers of their own, for example for tracing.
+    // Allow any header: the origin is trusted, and its libraries add headers of their own, for example for tracing.
     "access-control-allow-headers": headers["access-control-request-headers"]?.replace(/[^\w, -]/g, "") ?? "",
     "access-control-max-age": `${PREFLIGHT_SECONDS}`,
   });

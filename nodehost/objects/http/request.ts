@@ -16,7 +16,10 @@ import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { HttpError } from "./failure.js";
 
-/** JSON needs up to six characters for a byte of the arguments. */
+/**
+ * The maximum size of a request body. It exceeds the limit for arguments, because JSON needs up to six characters per
+ * byte.
+ */
 const BODY_BYTES_MAX = 8 * LIMITS.objectArgumentBytesMax;
 export const METHODS = "GET, HEAD, POST";
 
@@ -38,7 +41,10 @@ export interface Target {
   readonly search: string;
 }
 
-/** Splits by hand, because `URL` would treat the object keys "." and ".." as relative path segments. */
+/**
+ * Splits a request's URL into host, path and query. It avoids `URL`, which would treat the object keys "." and ".." as
+ * relative path segments.
+ */
 export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "headers">): Target {
   if (USUAL_PATH.test(url)) return { host: headers.host ?? "", path: url, search: "" };
   // Node gives each byte as a character, and some clients send UTF-8 without percent-encoding.
@@ -49,7 +55,10 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
   return { host, path, search };
 }
 
-/** `onBytes` is called with the size of each buffered part of the body, and at the end with their negative sum. */
+/**
+ * Reads and validates a request as a call. `onBytes` is called with the size of each buffered part of the body, and at
+ * the end with their negative sum.
+ */
 export async function readCall(
   request: IncomingMessage,
   { path, search }: Target,
@@ -88,7 +97,7 @@ export async function readCall(
   throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", size);
 }
 
-/** True for what libraries send when they have nothing to send. */
+/** True for the placeholders that HTTP libraries send when there are no arguments. */
 function isNothing(text: string): boolean {
   return ["", "[]", "{}", "null"].includes(text.trim());
 }
@@ -102,7 +111,9 @@ function unescaped(segment: string): string {
   }
 }
 
-/** The text of the parameter `args`, and the names of the others. Those that begin with _ need no warning. */
+/**
+ * Returns the value of the URL parameter `args`, and the names of the other parameters, except those that begin with _.
+ */
 function parametersOf(search: string): { readonly inUrl: string; readonly ignored: readonly string[] } {
   if (search === "") return { inUrl: "", ignored: [] };
   const parameters = new URLSearchParams(search);
@@ -134,7 +145,10 @@ async function bodyOf(request: IncomingMessage, onBytes: (bytes: number) => void
   return textOf(await bytesOf(request, onBytes), headers["content-type"] ?? "");
 }
 
-/** Uses events, because an iterator over the stream costs more than all the rest of this file. */
+/**
+ * Reads the request body. It uses events, because an iterator over the stream costs more than all the rest of this
+ * file.
+ */
 function bytesOf(request: IncomingMessage, onBytes: (bytes: number) => void): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
@@ -164,7 +178,7 @@ function bytesOf(request: IncomingMessage, onBytes: (bytes: number) => void): Pr
 }
 
 function textOf(body: Buffer, type: string): string {
-  // The usual body needs no decoder, which is slow to create.
+  // Fast path for an ASCII body, which needs no decoder. A decoder is slow to create.
   const plain = body.toString("latin1");
   if (/^\[[ -~\n]*$/.test(plain)) return plain;
   const problem = encodingProblem(body);

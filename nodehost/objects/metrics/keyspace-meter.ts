@@ -39,13 +39,13 @@ export interface MeterOptions {
 
 export type Row<Counts> = Counts & MethodName & { readonly keyspace: string };
 
-/** A figure of the shard in which it is highest. */
+/** The highest value of a metric among the shards, and the shard that has it. */
 interface Peak {
   readonly value: number;
   readonly shardId: ShardId;
 }
 
-/** The shards of one keyspace that this host leads. */
+/** The combined metrics of the shards of one keyspace that this host leads. */
 export interface LedShards {
   shards: number;
   rows: number;
@@ -67,18 +67,18 @@ export interface LedShards {
   readonly budgets: Record<ShardBudget, Peak>;
 }
 
-/** The objects of a host at one moment. */
+/** The metrics of a host's objects at one moment. */
 export interface Measurement {
   /** All keyspaces that have a replica here. */
   readonly keyspaces: ReadonlyMap<string, LedShards>;
   readonly objects: readonly Row<{ count: number }>[];
   readonly failing: readonly Row<FailingCounts>[];
   readonly givenUp: readonly Row<{ count: number }>[];
-  /** Since the start of the host, or since it got its first replica of the keyspace. */
+  /** The method runs since the host started, or since it got its first replica of the keyspace. */
   readonly runs: readonly Row<TimedRuns>[];
 }
 
-/** The runs of some seconds. Reports cover the last few slices. */
+/** The method runs of one time bucket of about `SLICE_MS`. Reports cover the last few buckets. */
 interface Slice {
   readonly fromMs: number;
   readonly runs: Tables<TimedRuns>;
@@ -118,8 +118,8 @@ export class KeyspaceMeter {
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
       const present = this.#options.keyspaceOf(replica.shardId);
-      // Do not count the objects of a child that is not published yet, or of a parent afterwards, because other shards
-      // count them.
+      // During a split, do not count the objects of a child before it joins the keyspace, or those of the parent
+      // afterwards, because other shards count them.
       const hasNoSlots = present === "" && replica.takesCalls === false;
       const keyspace = hasNoSlots ? this.#lastKeyspaces.get(replica) : present;
       // The replica keeps its counts until its keyspace is known.
@@ -190,7 +190,7 @@ export class KeyspaceMeter {
     );
   }
 
-  /** The slice for the runs since the previous measurement. */
+  /** Returns the time bucket for the runs since the previous measurement. */
   #currentSlice(): Slice {
     const fromMs = this.#measuredMs;
     this.#measuredMs = this.#options.now();

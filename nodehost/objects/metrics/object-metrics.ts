@@ -29,7 +29,7 @@ const DATA_GAUGES = [
   ["object_frozen_shards", "frozen", "Shards whose calls wait for a split, by keyspace"],
 ] as const;
 
-/** All metrics, also those without any series. */
+/** Returns all object metrics, including those that have no series. */
 export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Measurement): MetricFamily[] {
   const ofKeyspaces = (read: (led: LedShards) => number): MetricSample[] =>
     [...keyspaces].map(([keyspace, led]) => ({ labels: { keyspace }, value: read(led) }));
@@ -106,7 +106,7 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
   ];
 }
 
-/** A keyspace without a change log has no series. */
+/** Returns the change log metrics. A keyspace without a change log has no series. */
 function changeLogMetrics(keyspaces: Measurement["keyspaces"]): MetricFamily[] {
   const logs = [...keyspaces].flatMap(([keyspace, { changeLog }]) =>
     changeLog ? { labels: { keyspace }, ...changeLog } : [],

@@ -1,5 +1,6 @@
 /**
- * Measures the objects and the open work of a shard on its leader. It reads only totals, never all objects or tasks.
+ * Measures the objects and pending tasks of a shard on its leader. It reads only totals, and never scans all objects or
+ * tasks.
  */
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -35,7 +36,7 @@ export interface ShardFigures {
   readonly failing: readonly (MethodName & FailingCounts)[];
   /** One item for each listed effect that was given up. */
   readonly givenUp: readonly MethodName[];
-  /** How long the oldest task has been overdue. Failing ones are not due until their next run. */
+  /** How long the oldest task has been overdue. A failing task is not due until its next retry. */
   readonly waitingMs: number;
   /** How far the time of the shard is ahead of the hosts. */
   readonly aheadMs: number;
@@ -55,13 +56,13 @@ interface Workers {
   readonly splitCalls: Pick<ShardFigures, "frozenMs">;
 }
 
-/** Work that has been due for less than this is only waiting for its turn, and does not count as overdue. */
+/** A task that has been due for less than this is only queueing, and does not count as overdue. */
 const OVERDUE_MS = 1_000;
 
 export class ShardGauge {
   readonly #replica: ReplicaPort;
   readonly #workers: Workers;
-  /** Since this time of the host, every measurement has found overdue work. */
+  /** The time on the host's monotonic clock since which every measurement has found overdue tasks. */
   #overdueSinceMs: number | undefined;
 
   constructor(replica: ReplicaPort, workers: Workers) {
@@ -69,7 +70,10 @@ export class ShardGauge {
     this.#workers = workers;
   }
 
-  /** Undefined unless this replica leads, so that the sum over all hosts counts each shard once. */
+  /**
+   * Returns the shard's metrics, or undefined if this replica is not the leader, so that the sum over all hosts counts
+   * each shard once.
+   */
   measure(): ShardFigures | undefined {
     if (!this.#leads()) {
       this.#overdueSinceMs = undefined;
@@ -136,9 +140,9 @@ export class ShardGauge {
   }
 
   /**
-   * How long work has been overdue. A task's own time would exaggerate that: an alarm may be set in the past, and a
-   * message gets the time of its shard's last command. So the result is capped at how long this replica has been seeing
-   * overdue work.
+   * Returns how long the oldest task has been overdue. Its due time alone would exaggerate that: an alarm may be set in
+   * the past, and a message gets the time of its shard's last command. So the result is capped at how long this replica
+   * has been seeing overdue tasks.
    */
   #waitingMs(): number {
     const { machine, env } = this.#replica;

@@ -57,8 +57,8 @@ const NOTHING = new Uint8Array(0);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
 /**
- * Checking whether a query changed its copies of the state costs as much as making them, so only every n-th query is
- * checked.
+ * Checking whether a query changed its copies of the state costs as much as making them, so only one in this many runs
+ * of a query is checked.
  */
 const QUERIES_PER_CHECK = 100;
 
@@ -71,13 +71,16 @@ export interface ApplicationOptions {
   /** Whether replicas count runs per object key. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectHostOptions;
-  /** Warns of rows that `follow` would miss. For tests. Default false. */
+  /** Warns when a command inserts a row that a running `follow` would miss. Meant for tests. Default false. */
   readonly checksLateRows?: boolean;
-  /** It must not throw. */
+  /** Receives the application's errors. It must not throw. */
   readonly onError?: ErrorHandler | undefined;
 }
 
-/** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
+/**
+ * The error for an `authorize` function that has thrown. The details are in a private field, so that they are never
+ * passed on to the caller.
+ */
 export class AuthorizeFailure extends OpError {
   readonly #answer: Answer;
 
@@ -105,7 +108,7 @@ export class Application {
   readonly #options: ApplicationOptions;
   readonly #rowWarnings: RowWarnings;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
-  /** Runs of each query; -1 once it was found to change the state. */
+  /** The run count of each query; -1 once the query was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, Methods>();
   readonly #declarations = new Map<ObjectDefinition, { readonly level: number; readonly declaration: Declaration }>();
@@ -131,7 +134,10 @@ export class Application {
     return methods;
   }
 
-  /** Returns the verdict, or the exception for `authorizeFailure`. rights.ts decides when to ask. */
+  /**
+   * Calls the type's `authorize`, and returns its verdict, or its exception for `authorizeFailure`. calls/rights.ts
+   * decides when to call this.
+   */
   authorize(
     definition: ObjectDefinition,
     { caller, key, name }: { readonly caller?: string | undefined; readonly key: string; readonly name: string },
@@ -149,12 +155,15 @@ export class Application {
     }
   }
 
-  /** Logs the exception. */
+  /** Logs an exception that `authorize` has thrown, and returns the error for the caller. */
   authorizeFailure({ name }: ObjectDefinition, key: string, thrown: unknown): AuthorizeFailure {
     return new AuthorizeFailure(this.failed(thrown, `${name}.authorize`, key, { logs: this.#logsCalls }));
   }
 
-  /** `sendBlockReason` says why a message cannot be sent now. */
+  /**
+   * Runs a method on an object, and returns its answer and changes. `sendBlockReason` says why a message cannot be sent
+   * right now, if so.
+   */
   run(
     method: Method,
     invocation: Invocation,
@@ -164,7 +173,8 @@ export class Application {
     const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
-    // The answer of a query is not stored, and a new shard answers queries before it has raised its level.
+    // A query's answer may use the newest formats: it is not stored, and a new shard answers queries before it has
+    // raised its feature level.
     const level = kind === "query" ? FEATURE_LEVEL : subject.machine.level;
     const result = answered(NO_ANSWER);
     let running: Running | undefined;
@@ -257,7 +267,7 @@ export class Application {
     }
   }
 
-  /** Converts a row for `follow`. Throws DL_ERR_COMMAND_FAILED. */
+  /** Converts a row of an older version for `follow`, with its collection's `migrate`. Throws DL_ERR_COMMAND_FAILED. */
   migratedRow(definition: ObjectDefinition, { key, collection }: Followed, row: OlderRow): Uint8Array {
     const what = `${definition.name}.${collection}.migrate`;
     this.#options.watchdog?.begin(what);
@@ -280,7 +290,10 @@ export class Application {
     return { version, names, versions, values: names.map((name) => indexValueOf(definition, name, state)) };
   }
 
-  /** A query that changes a Map is not refused, because its answer is right if it only sorts a list there, for example. */
+  /**
+   * Checks that a query has not changed the state. A changed Date throws. A changed Map, Set or Uint8Array only logs a
+   * warning, because the answer may still be right, for example if the query only sorts a list inside a Map.
+   */
   #checkQuery(method: Method, draft: Draft): void {
     draft.checkDates();
     const runs = this.#queryRuns.get(method) ?? 0;
@@ -292,7 +305,7 @@ export class Application {
     this.#env.logger.warn({ method: method.what }, message);
   }
 
-  /** The answer for something that the application has thrown. An exception is logged, unless the caller does that. */
+  /** Converts a value that the application has thrown into an answer. An exception is logged unless `logs` is false. */
   failed(error: unknown, what: string, key: string, { logs = true, level = FEATURE_LEVEL } = {}): Answer {
     try {
       return {
@@ -300,12 +313,15 @@ export class Application {
         ...(isRefusal(error) ? this.#refused(error, what, key, level) : this.#threw(error, what, key, logs)),
       };
     } catch {
-      // A getter or a proxy has thrown.
+      // Inspecting the thrown value has itself thrown, from a getter or a proxy.
       return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}`), thrown: detailsOf(error), error };
     }
   }
 
-  /** False if callers see the errors and no logger is configured, so that the same error is not printed as well. */
+  /**
+   * Whether to log the exceptions of calls. False if callers see the errors (`showErrors`) and no logger is configured,
+   * so that the same error is not printed as well.
+   */
   get #logsCalls(): boolean {
     return this.#options.showErrors !== true || !isUnread(this.#env.logger);
   }
@@ -318,7 +334,7 @@ export class Application {
         ...("cause" in error && { thrown: detailsOf(error.cause), error: error.cause }),
       };
     }
-    // A call that an effect has made, for example. Its code and cause are the reason.
+    // A Drumline error, for example from a call that an effect has made. Its code and cause become the failure message.
     if (isOpError(error) && error.code !== "DL_ERR_INVALID_ARGUMENT")
       return { ...failure(reasonOf(error)), thrown: detailsOf(error) };
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
@@ -337,7 +353,10 @@ export class Application {
     }
   }
 
-  /** Logs an exception of the application, and returns what its caller may know of it. */
+  /**
+   * Logs an exception of the application, and returns what the caller may see: an error id, and with `showErrors` the
+   * text.
+   */
   #logged(error: unknown, what: string, key: string, logs = true): string {
     const errorId = this.#env.random.hex(4);
     if (logs)
@@ -350,7 +369,7 @@ export function failure(text: string, kind: number = AnswerKind.Failed): Answer 
   return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
 }
 
-/** A run without any change. */
+/** Returns a `RunResult` that has this answer and changes nothing. */
 export function answered(answer: Answer): RunResult {
   return {
     answer,
@@ -368,7 +387,10 @@ export function answered(answer: Answer): RunResult {
   };
 }
 
-/** An object with an alarm, rows or other open work exists, even if it has its initial state. */
+/**
+ * True if the run must store the object's state. That includes a run that only changes rows or creates a task, because
+ * the object must then exist, even with its initial state.
+ */
 export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: RunResult): boolean {
   return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
 }
@@ -421,7 +443,10 @@ function requireSync(value: unknown, what: string): unknown {
   throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
 }
 
-/** Returns an error text if the shard's indexes are of a newer version, and it is below feature level 4. */
+/**
+ * Returns an error message if a newer version of the type has built the shard's indexes. This can happen only below
+ * feature level 4.
+ */
 export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
@@ -431,8 +456,8 @@ export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefiniti
 }
 
 /**
- * Returns an error text if a shard at this level cannot store the state. `stateOf` does not check that, because a query
- * or an index may use an initial or migrated state that is never stored.
+ * Returns an error message if a shard at this feature level cannot store the state. `stateOf` does not check that,
+ * because a query or an index may use an initial or migrated state that is never stored.
  */
 export function levelBlockReason(level: number, state: Tree, type: string): string | undefined {
   try {
@@ -443,7 +468,10 @@ export function levelBlockReason(level: number, state: Tree, type: string): stri
   }
 }
 
-/** The state of an object in the form of the definition's version. For `Subject.state`. */
+/**
+ * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
+ * migrated state if another version wrote it.
+ */
 export function stateOf(stored: Stored | undefined, definition: ObjectDefinition, level: number): Tree {
   const { name, version, initial, migrate } = definition;
   const exact = isExactAt(level);

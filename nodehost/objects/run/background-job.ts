@@ -5,13 +5,13 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ReplicaPort } from "./replica-port.js";
 
-/** Pause after a failure. It doubles with each one. */
+/** The delay after the first failure. It doubles with each further failure. */
 const BACKOFF_MS = 50;
 const BACKOFF_MAX_MS = 1_000;
-/** A job that fails during an election is not worth a log line. */
+/** Only one in this many consecutive failures is logged, because a few failures during an election are normal. */
 const FAILURES_PER_LINE = 30;
 
-/** Resolves to the milliseconds until its next run, or to undefined if it waits for `wake`. */
+/** One run of a job. Resolves to the milliseconds until the next run, or to undefined to wait for `wake`. */
 type Job = () => Promise<number | undefined>;
 
 export class BackgroundJob {

@@ -1,8 +1,8 @@
 /**
- * Backpressure between objects. Messages that failed, and messages that wait for capacity to send, stay outside the
- * budget of a shard's inbox, so that they hold up no other object. To bound their memory, the shard closes the objects
- * that have most of them to new messages, and tells the sending shards with each receipt. Senders then refuse callers,
- * and let tasks wait.
+ * Backpressure between objects. Messages that have failed, and messages whose command waits for capacity to send, do
+ * not count against the budget of a shard's inbox, so that they block no other object. To bound their memory, the shard
+ * "closes" the objects that have most of them: it accepts no new messages for them, and lists them in each delivery
+ * receipt. The sending shards then fail calls that send to these objects, and make such tasks wait.
  *
  * Invariant: a task never fails for lack of capacity. It waits, and the later tasks of its object wait behind it.
  */
@@ -12,15 +12,21 @@ import type { ClosedTarget } from "../../../shared/objects/operations.js";
 import { bytesOf, isMessage, objectOf, type Task } from "../state/task-store.js";
 
 /**
- * Kinds of senders, in the order in which they are stopped. A parked message may always send to a closed object, or two
- * objects that failed and send to each other would never drain. So may a reply, whose asker has waited for it.
+ * The kinds of work that send messages, in the order in which backpressure stops them. A parked task (a message that
+ * has failed before) may always send to a closed object. Otherwise two failed objects that send to each other would
+ * never drain. A reply may always be sent too, because its receiver is waiting for it.
  */
 export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
-/** Single objects are closed if they are among the largest and have at least this fraction of the budget. */
+/**
+ * At most `CLOSED_OBJECTS_MAX` single objects are closed to new messages: those with the largest backlogs, provided
+ * that each uses at least `OBJECT_SHARE` of the budget.
+ */
 const CLOSED_OBJECTS_MAX = 16;
 const OBJECT_SHARE = 1 / 128;
-/** A type is closed if its other objects have more than this fraction of the budget together. */
+/**
+ * A whole type is closed to new messages if its remaining objects together use more than this fraction of the budget.
+ */
 const TYPE_SHARE = 1 / 4;
 
 export function senderOf(task: Task, sentBytes: number): number {
@@ -28,7 +34,10 @@ export function senderOf(task: Task, sentBytes: number): number {
   return !isMessage(task) || sentBytes > bytesOf(task) ? Sender.GrowingTask : Sender.Task;
 }
 
-/** Closes the objects and types that have most of these messages. */
+/**
+ * Picks the objects and types that have most of these messages, to be closed to new ones. `stops` is the highest kind
+ * of `Sender` that they refuse.
+ */
 export function closeLargest(messages: Iterable<Message>, stops: number, budget: number): ClosedTarget[] {
   const objects = new Map<string, { readonly message: Message; bytes: number }>();
   for (const message of messages) {
@@ -48,7 +57,7 @@ export function closeLargest(messages: Iterable<Message>, stops: number, budget:
   ];
 }
 
-/** Says why the target takes no message of this sender; undefined if it does. */
+/** Returns the reason why the target object accepts no messages from this kind of `Sender`, or undefined if it does. */
 export function closedReason(
   closed: readonly ClosedTarget[],
   { type, key }: Pick<Message, "type" | "key">,
@@ -60,7 +69,7 @@ export function closedReason(
   return `too many messages for ${target} ${found.stops === Sender.Task ? "have failed" : "wait to run"}`;
 }
 
-/** Says why a task cannot send; undefined once it can. */
+/** Returns the reason why a task must wait, or undefined once it can run. */
 export type Backpressure = () => string | undefined;
 
 /** The tasks that wait for capacity to send, by object. Only the runner has any. */
@@ -72,7 +81,7 @@ export class WaitList {
     return this.#objects.size === 0;
   }
 
-  /** Size of the messages in the list that are not parked. */
+  /** The size of the waiting messages, excluding those that have failed before. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -86,7 +95,7 @@ export class WaitList {
     this.joins(task);
   }
 
-  /** Adds the task if its object waits already. */
+  /** Adds the task and returns true if its object already has waiting tasks. */
   joins(task: Task): boolean {
     const object = this.isEmpty ? undefined : this.#objects.get(objectOf(task));
     if (object === undefined) return false;

@@ -1,6 +1,6 @@
 /**
- * The collections that commands and queries get. They check and encode what the application gives, and leave the rows
- * to a RowDraft.
+ * The collection objects that commands and queries receive. They validate and encode the application's keys and values,
+ * and store the rows in a `RowDraft`.
  *
  * Invariant: a method that throws has changed nothing, so a command may catch the error and continue.
  */
@@ -26,7 +26,7 @@ import type { RowWarnings, UsedCollection } from "./warnings.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 
-/** One run of a command or query. */
+/** What a collection needs from the run of the command or query that uses it. */
 export interface CollectionOwner {
   readonly method: Method;
   readonly warnings: RowWarnings;
@@ -121,14 +121,17 @@ class OpenCollection implements Collection {
     return { method: this.#owner.method, rows: this.#owner.rows, name: this.#name };
   }
 
-  /** Returns the name of the method, for messages. */
+  /** Checks that the collection's method may be called now, and returns its full name for error messages. */
   #begin(method: string, writes: boolean): string {
     const what = `${this.#name}.${method}`;
     this.#owner.check(what, writes);
     return what;
   }
 
-  /** The exact size of the outcome is checked at the end. This stops an endless loop before it costs much memory. */
+  /**
+   * Sets a row, or deletes it if `row` is "". The exact size of the outcome is checked after the command; the rough
+   * check here stops an endless loop before it costs much memory.
+   */
   #put(key: string, row: string): boolean {
     const { rows } = this.#owner;
     if (rows.bytes <= LIMITS.objectOutcomeBytesMax) return rows.set(this.#name, key, row);

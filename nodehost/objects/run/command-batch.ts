@@ -68,14 +68,17 @@ export class CommandBatch implements Subject {
   #alarmMs: number | null | undefined;
   #alarmProvenance: Provenance | undefined;
   #version = 0;
-  /** The state of the last run. */
+  /** The state on which the last command ran. */
   #state: Tree = NO_STATE;
   #hasState = false;
-  /** Changes that `#state` lacks. Most objects get one command per entry, and never need their next state here. */
+  /**
+   * The last command's changes, not yet applied to `#state`. They are applied lazily, because most objects get only one
+   * command per entry.
+   */
   #unapplied: Uint8Array | undefined;
   #rows: RowDraft | undefined;
   #indexed: Indexed | undefined;
-  /** A command has removed the object, so its stored rows are gone. */
+  /** True if a command of this batch has removed the object, so that its stored rows are gone. */
   #wasRemoved = false;
   #size: number;
   #bytes = 0;
@@ -100,12 +103,14 @@ export class CommandBatch implements Subject {
     return this.#bytes + (this.#stateChange === StateChange.Whole ? this.#size : 0);
   }
 
-  /** Size of the effects that it starts. */
+  /** The size of the effects that the batch's commands have started. */
   get startedBytes(): number {
     return this.#startedBytes;
   }
 
-  /** The incarnation on which the next command runs; 0 if the log has not given the object one. */
+  /**
+   * The object's incarnation (stored-object.ts) as the next command sees it; 0 if no applied entry has assigned one.
+   */
   get incarnation(): number {
     return this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
   }
@@ -158,7 +163,7 @@ export class CommandBatch implements Subject {
     return this.#rows;
   }
 
-  /** True if a run that is not kept yet may be written to a full disk. */
+  /** True if a run that has not been passed to `keep` yet only deletes data, so that it is allowed on a full disk. */
   onlyDeletes(result: RunResult): boolean {
     const exists = this.stored !== undefined && !this.#wasRemoved;
     return onlyDeletes(result, exists ? this.#state : undefined, this.#rows);
@@ -241,7 +246,7 @@ export class CommandBatch implements Subject {
   }
 
   #change({ changes, rowBytes, indexed, sentBytes, answer }: RunResult): Answer | undefined {
-    // Replicas have neither an initial nor a migrated state, so these are written whole.
+    // The other replicas cannot compute an initial or migrated state, so such a state is written whole, not as changes.
     const isNew =
       this.#stateChange === StateChange.None
         ? this.#state !== this.stored?.state
@@ -262,7 +267,7 @@ export class CommandBatch implements Subject {
       if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLarge(`a command of ${this.#type}`));
       this.#rows?.commit();
     }
-    // Only the last values are written.
+    // Only the index values of the last command are written, so they replace the earlier ones in the size.
     this.#bytes += rowBytes + indexedBytes(indexed) - indexedBytes(this.#indexed);
     this.#indexed = indexed;
     this.#stateChange = isWhole ? StateChange.Whole : StateChange.Changed;
@@ -280,7 +285,7 @@ export function stateTooLarge(type: string, bytes: number): string | undefined {
   return `${type}: the state would have ${bytes} bytes, at most ${LIMITS.objectStateBytesMax}`;
 }
 
-/** Upper bound of their size in an entry. */
+/** Returns an upper bound for the size of these index values in a log entry. */
 function indexedBytes(indexed: Indexed | undefined): number {
   return indexed === undefined
     ? 0
@@ -294,7 +299,7 @@ export interface TaskParts {
   readonly crashGuard: Pick<CrashGuard, "blockReason" | "begin">;
 }
 
-/** False if the method has returned or refused. */
+/** True if the method has failed, that is, neither returned nor thrown a `Refusal`. */
 export function hasFailed({ kind }: Answer): boolean {
   return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
@@ -347,8 +352,8 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
 }
 
 /**
- * `done` and `failed` are optional. Also, an effect that the module no longer defines must not fail again once it is
- * dropped.
+ * True if the task delivers an effect's result that may be discarded without a handler. `done` and `failed` are
+ * optional. Also, an effect that the module no longer defines must not fail again once an operator has dropped it.
  */
 export function isUnwantedResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;

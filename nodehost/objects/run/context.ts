@@ -1,6 +1,6 @@
 /**
- * The functions in the context of a command. They only record what the command wants, in its `RunResult`. Each checks
- * all that can be known now, because later nobody would get the error.
+ * The functions in a command's context. They only record the command's requests in its `RunResult`. Each validates as
+ * much as it can immediately, because a later error would reach nobody.
  */
 
 import type { Random } from "../../../shared/env/env.js";
@@ -25,13 +25,17 @@ import { WorkIds } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
 /**
- * A time before 1973 is probably a delay, or in seconds. In a test whose clock starts before 2001 it may be intended.
+ * Detects a delay, or a time in seconds, that was passed as a timestamp: any time before 1973 (`belowMs`). The check is
+ * off while the clock is before 2001 (`fromNowMs`), as in tests, where such a time may be intended.
  */
 const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
-/** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
+/**
+ * Encoding stops at this size, before it costs much memory. The changes of a state that is within its limit are
+ * smaller.
+ */
 export const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
-/** A method while it runs. */
+/** The state of one run of a method. */
 export interface Running {
   readonly method: Method;
   readonly invocation: Invocation;
@@ -43,14 +47,14 @@ export interface Running {
   readonly random: Pick<Random, "uuid">;
   readonly warnings: Pick<Warnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
-  /** Made when the command creates its first work. */
+  /** The id generator for new tasks. Created when the command first needs an id. */
   ids: WorkIds | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
   hasEnded: boolean;
 }
 
-/** The first argument of the method. A query gets no functions. */
+/** Builds the context, which is the method's first argument. A query's context has no functions such as `send`. */
 export function contextOf(running: Running, collections: object): { state: unknown } {
   const { method, invocation, subject, draft } = running;
   if (method.kind !== "query") return commandContext(running, collections);
@@ -90,14 +94,20 @@ function idsOf(running: Running): WorkIds {
   return running.ids;
 }
 
-/** The provenance of new work for an object of this type. Without `name`, the work gets no seed for deriving ids. */
+/**
+ * Returns the provenance (type version and id seed) of a new task for an object of this type. Without `name`, the task
+ * gets no seed.
+ */
 function provenanceOf(running: Running, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
   if (!shardSupports(level, "provenance")) return undefined;
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
-/** Below feature level 4 waiting work counts as the version of its object, which this command raises. */
+/**
+ * Warns if this command raises the version of an object that may have pending tasks. Below feature level 4 tasks store
+ * no version and are assumed to have their object's, so the old tasks would then pass for new ones.
+ */
 export function warnOfUnversionedWork({ method: { type, definition }, subject: { stored }, warnings }: Running): void {
   if (!stored?.refs?.incarnation || stored.version === definition.version) return;
   const problem = `objects of ${type} get version ${definition.version} before feature level 4`;
@@ -109,14 +119,17 @@ function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Ui
   return draft.changes(writer, method.ofState, subject.machine.level);
 }
 
-/** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */
+/**
+ * Returns the encoded state changes of a command that has ended. `state` is `context.state` at that moment. Throws if
+ * the command has made a change that would be lost.
+ */
 export function finalChanges(state: unknown, running: Running, writer: ValueWriter): Uint8Array | undefined {
   const { method, draft, result, atRemoval } = running;
   if (state !== draft.state) {
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
   }
   const changes = changesOf(running, writer);
-  // The proxies refuse changes after `remove`, but Maps, Sets, bytes and new objects have none.
+  // The proxies refuse changes after `remove`, but Maps, Sets, byte arrays and new objects have no proxy, so compare.
   if (!result.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
 }
@@ -146,7 +159,7 @@ function wakeAt(running: Running, timeMs: unknown): void {
   result.alarmProvenance = alarmMs === null ? undefined : provenanceOf(running, method.type, "wakeAt");
 }
 
-/** The time 0 is a way to say "immediately". */
+/** Warns if a time looks like a delay instead of a timestamp. The time 0 is accepted, and means "immediately". */
 function warnOfDelay({ method, subject, warnings }: Running, what: string, timeMs: number): void {
   if (timeMs === 0 || timeMs >= DELAY.belowMs || subject.now < DELAY.fromNowMs) return;
   const problem = `${method.what} gives ${what} the time ${timeMs}, which is decades ago and so is due at once`;
@@ -236,7 +249,7 @@ function cancelOf(running: Running): (effect: unknown) => void {
   };
 }
 
-/** Types without effects share this function, so that their commands pay for no closure. */
+/** The `cancel` of all types without effects. It is shared, so that their commands need not allocate a closure. */
 function cancelNothing(effect: unknown): never {
   throw new Mistake(`cancel: this type has no effect "${textOf(effect)}", add it to effects`);
 }
@@ -272,7 +285,7 @@ function expireAt(running: Running, timeMs: unknown): void {
   addTaskChange(running, { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY, args: NOTHING }, dueMs);
 }
 
-/** Below feature level 3 there is no timer to cancel. */
+/** Cancels a timer or the expiry. Does nothing below feature level 3, where there are no timers. */
 function cancel(running: Running, what: string, label: string): void {
   running.draft.checkOpen();
   if (!shardSupports(running.subject.machine.level, "timersAndEffects")) return;
@@ -286,7 +299,7 @@ function addTaskChange(
 ): void {
   const { invocation, subject, result } = running;
   charge(running, bytesOf({ key: invocation.key, args, label }));
-  // A time in the past counts as now, or an object that keeps setting such timers would go before all others.
+  // Treat a time in the past as now. Otherwise an object that keeps setting such timers would starve all others.
   const dueMs =
     timeMs === null || (kind === TaskKind.Timer && isBeforeExpiry(running, timeMs))
       ? timeMs
@@ -296,7 +309,10 @@ function addTaskChange(
   if (dueMs !== null) result.isAwaited = true;
 }
 
-/** True if an overdue timer sets the next one, which would have run before the expiry had there been no delay. */
+/**
+ * True if an overdue timer of an expired object sets a next timer for a time before the expiry. That timer keeps its
+ * time in the past, because without the delay it would have run before the expiry.
+ */
 function isBeforeExpiry({ invocation, subject }: Running, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;
   return isTimer && invocation.dueMs < timeMs && timeMs < subject.now && timeMs < (subject.expiredMs ?? 0);
@@ -319,7 +335,7 @@ function checkAwaits({ method, subject, draft, result }: Running, what: string):
   throw new Mistake(levelNeeded(what, "timersAndEffects"));
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Validates and returns the name of a timer. Throws DL_ERR_INVALID_ARGUMENT. */
 export function timerName(name: unknown): string {
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name === "string" && name !== "" && name.length <= charsMax && name.isWellFormed()) return name;
@@ -362,7 +378,9 @@ function checkSchemas(target: ObjectDefinition, name: string, args: readonly unk
   if (schemas !== undefined) checkArguments(args, schemas, `${what} ${target.name}.${name}`);
 }
 
-/** Throws if the value is too large for a message or an answer, or too new for a shard at this level. */
+/**
+ * Encodes a value for a message or an answer. Throws if it is too large, or needs a higher feature level than `level`.
+ */
 export function encoded(
   value: unknown,
   what: string,

@@ -1,11 +1,11 @@
 /**
- * Stops tasks that crash their host. A task is in the log, unlike a call, so it would crash one host after another
- * forever. A restarted host finds the task in its marker (crash-marker.ts) and reports it in the shard's log, which
- * spares the other hosts. A task that hung is stopped immediately. After any other crash the task is only a suspect,
- * because the process may have been killed from outside, and it keeps its place in the order. A report from a second
- * process stops it.
+ * Stops tasks that crash their host. Unlike a call, a task is in the log, so it would crash one host after another
+ * forever. A restarted host finds the task in its marker file (crash-marker.ts) and reports it in the shard's log,
+ * which spares the other hosts. A task that hung is stopped immediately. After any other crash the task is only a
+ * suspect, because the process may have been killed from outside, and it keeps its position in the queue. A report from
+ * a second process stops it.
  *
- * A stopped task runs again after `object retry`, or on a host whose definition of the type has other code.
+ * A stopped task runs again after `object retry`, or on a host whose definition of the type has different code.
  */
 import { crc32 } from "node:zlib";
 import { PHRASES, wasStoppedWith } from "../../../shared/codec/older-peers.js";
@@ -19,7 +19,8 @@ import { hasItsVersion } from "./gate.js";
 import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /**
- * With this many stopped tasks, the other tasks of the same method fail without running: each could crash two hosts.
+ * Once a method has this many stopped tasks, on one object or in the whole shard, its other tasks there fail without
+ * running, because each could crash two more hosts.
  */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;
@@ -30,7 +31,7 @@ export class CrashGuard {
   readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;
   readonly #codes = new Map<string, number>();
-  /** The record of the previous process, if it names this shard, until it is in the log. */
+  /** The crash record that the previous process left for this shard, until it has been reported in the log. */
   #unreported: CrashRecord | undefined;
   readonly job: BackgroundJob;
 
@@ -45,30 +46,33 @@ export class CrashGuard {
     if (this.#unreported !== undefined) this.job.wake();
   }
 
-  /** While this is true, no task may run on this replica. */
+  /** True while a crash still has to be reported in the log. Meanwhile no task may run on this replica. */
   get isReporting(): boolean {
     return this.#unreported !== undefined && shardSupports(this.#replica.machine.level, "crashReports");
   }
 
-  /** Call it when the definitions were replaced. */
+  /** Forgets the cached code checksums. Must be called after the object definitions were replaced. */
   redefine(): void {
     this.#codes.clear();
   }
 
-  /** Returns the task with its due time on this host. A task that has waited for its version runs before later ones. */
+  /**
+   * Returns the task with its effective due time on this host. A task that has waited for a type version that this host
+   * has runs first, and a stopped task whose code has changed runs now.
+   */
   scheduled<Given extends Task>(task: Given): Given {
     if (hasItsVersion(this.#replica.machine, task)) return { ...task, dueMs: 0 };
     return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
   }
 
-  /** True if the task was stopped with other code than this host has. */
+  /** True if the task was stopped for crashing a host, and this host has different code for its type. */
   #isCorrected(task: Task): boolean {
     return isStopped(task) && !wasStoppedWith(task.error, this.#codeOf(task.type));
   }
 
   /** Says why the task must not run; undefined if it may. */
   blockReason(task: Task): string | undefined {
-    // Below feature level 3 nothing can be reported, and each host has to find out for itself.
+    // Below feature level 3 a crash cannot be reported in the log, so each host relies on its own marker file.
     const found = this.#unreported;
     if (found?.taskId === task.id && found.hasHung && found.code === this.#codeOf(task.type))
       return stopReason(task, found);
@@ -80,12 +84,12 @@ export class CrashGuard {
     return `not run, because ${alike.length} other runs of ${methodOf(task)} have ended hosts: correct or drop them`;
   }
 
-  /** Call it just before the task runs. */
+  /** Writes the task to the crash marker file. Must be called just before the task runs. */
   begin(task: Task): void {
     this.#marker?.begin(this.#replica.shardId, task.id, this.#codeOf(task.type));
   }
 
-  /** Call it when the outcomes of all tasks that have begun are applied, or given up. */
+  /** Clears the crash marker. Must be called when the outcomes of all started tasks are applied or abandoned. */
   end(): void {
     this.#marker?.end(this.#replica.shardId);
   }

@@ -8,7 +8,7 @@
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 import type { ShardId } from "../../../shared/types/ids.js";
 
-/** The watchdog's thread sets `Hung`. */
+/** The first byte of the marker file. `Hung` is written by the watchdog thread. */
 export const MarkerState = { None: 0, Begun: 1, Hung: 2 } as const;
 const MARKER_BYTES = 28;
 
@@ -18,7 +18,10 @@ export interface CrashRecord {
   /** Checksum of the code that ran. */
   readonly code: number;
   readonly processId: number;
-  /** The task did not return. Otherwise the process may have exited for any other reason. */
+  /**
+   * True if the watchdog killed the process because the task did not return. Otherwise the cause of the exit is
+   * unknown.
+   */
   readonly hasHung: boolean;
 }
 
@@ -54,7 +57,7 @@ export class CrashMarker {
     this.#write(MarkerState.Begun);
   }
 
-  /** The tasks of this shard have ended. */
+  /** Clears the marker, if it names a task of this shard. */
   end(shardId: ShardId): void {
     if (this.#shardId !== shardId) return;
     this.#shardId = undefined;

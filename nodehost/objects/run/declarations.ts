@@ -1,4 +1,6 @@
-/** What a definition tells its shard about its indexes, and which versions its replica announces. */
+/**
+ * Derives from object definitions the indexes that a shard must maintain, and the versions that a replica announces.
+ */
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { partsOfIndex } from "../../../shared/objects/index-definition.js";
@@ -8,10 +10,12 @@ import type { Versions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { ShardMachine } from "../state/machine.js";
 
-/** No name of a type has this character. */
+/** Separates a type name from an index name. No type name contains this character. */
 const SEPARATOR = "/";
 
-/** Below feature level 4 every index counts as a plain function. */
+/**
+ * Returns the names and versions of a definition's indexes. Below feature level 4, explicit index versions are ignored.
+ */
 export function declarationOf({ version, indexes = {} }: ObjectDefinition, level: number): Declaration {
   const sorted = Object.entries(indexes).sort(([a], [b]) => (a < b ? -1 : 1));
   const versions = sorted.map(([, index]) => partsOfIndex(index).version);
@@ -19,15 +23,16 @@ export function declarationOf({ version, indexes = {} }: ObjectDefinition, level
   return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
 }
 
-/** Checksums of the texts of the index functions, without their white space. None is 0. */
+/** Returns a checksum of the source code of each index function, ignoring white space. No checksum is 0. */
 export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Declaration): number[] {
   const texts = new Map(Object.entries(indexes).map(([name, index]) => [name, String(partsOfIndex(index).value)]));
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
 }
 
 /**
- * The versions of the types, and those of indexes as "type/index". That way the old code keeps running the commands
- * during a rolling restart that changes only an index, and the shard switches only once.
+ * Returns the versions that a replica announces: those of the types, and those of indexes under "type/index". Including
+ * the indexes keeps the old code running the commands during a rolling restart that changes only an index, so the shard
+ * switches only once.
  */
 export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
   const versions = new Map<string, number>();

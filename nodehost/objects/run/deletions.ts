@@ -5,12 +5,15 @@ import { writesState } from "./application.js";
 import type { RunResult } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 
-/** What a command that deletes may add to its state and timers, such as a counter and the time of its next run. */
+/**
+ * The bytes that a deleting command may still add to its state and timers, such as a counter and the time of its next
+ * run.
+ */
 const BOOKKEEPING_BYTES = 256;
 
 /**
- * True if a run changes nothing, or deletes and adds no more than bookkeeping. `state` is the one that it ran on, and
- * undefined if the object does not exist. `rows` has its tentative changes.
+ * True if a run changes nothing, or deletes data and adds at most `BOOKKEEPING_BYTES`. `state` is the state before the
+ * run, and undefined if the object does not exist. `rows` has the run's uncommitted row changes.
  */
 export function onlyDeletes(result: RunResult, state: Tree | undefined, rows: RowDraft | undefined): boolean {
   const { removed, changes, rowBytes, sent = [], sentBytes, startedBytes, taskChanges = [], alarmMs } = result;

@@ -1,6 +1,7 @@
 /**
  * Limits how many effects run concurrently on a host, over all its shards, and lets them finish when the host stops. An
- * attempt holds its slot from its claim until it ends or times out. Shards that wait for a slot get one in turn.
+ * attempt occupies a concurrency slot from its claim until it ends or times out. Shards that wait for a slot are served
+ * round-robin.
  */
 import type { Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -10,22 +11,26 @@ import type { EffectScopes } from "./effect-scope.js";
 import type { UnsentRequeues } from "./unsent-requeues.js";
 
 /**
- * One object gets this fraction of the slots of an effect, so that its hanging effects leave slots for other objects.
+ * One object may use this fraction of an effect's concurrency limit, so that its hanging effects do not block other
+ * objects.
  */
 const OBJECT_SHARE = 1 / 8;
 
-/** Effects retry by themselves, so a provider that is down could fill the log. Each may write this many lines. */
+/**
+ * The rate limit for each effect's log lines. Effects retry automatically, so an external service that is down could
+ * otherwise flood the log.
+ */
 const LOGGED = { lines: 20, perMs: 10_000 };
 
 export interface EffectHostOptions {
   readonly max?: number | undefined;
   readonly eachMax?: number | undefined;
-  /** Without scopes, an error that an effect leaves unhandled reaches the process, which is what tests want. */
+  /** Catches the errors that effects leave unhandled. Without it they reach the process, which is what tests want. */
   readonly scopes?: EffectScopes;
   readonly unsent?: UnsentRequeues;
-  /** For the timeouts of attempts. Default: those of the replica. */
+  /** The timers for the timeouts of attempts. Default: the replica's timers. */
   readonly timers?: Pick<Timers, "after">;
-  /** Functions that run instead of the definitions', by type and name. */
+  /** Replacements for the `run` functions of effects, by object type and effect name. */
   readonly replaced?: ReadonlyMap<string, EffectDefinition["run"]>;
 }
 
@@ -33,22 +38,24 @@ type Waiter = Pick<BackgroundJob, "wake">;
 
 export class EffectHost {
   readonly options: EffectHostOptions;
-  /** Number of attempts of one effect that one object may have. */
+  /** The maximum number of concurrent attempts per object and effect name. */
   readonly objectMax: number;
   readonly lease = new EffectLease();
   readonly #max: number;
   readonly #eachMax: number;
-  /** Slots in use, by type and name. */
+  /** The number of running attempts, by object type and effect name. */
   readonly #slots = new Map<string, number>();
-  /** Ordered so that the shard that most recently got a slot comes last. */
+  /** The shards that wait for a slot, ordered so that the shard that most recently got one comes last. */
   readonly #waiters = new Set<Waiter>();
-  /** For each effect with a `concurrency`: the number of the turn at which each shard got a slot of it last. */
+  /**
+   * For each effect with a `concurrency` limit: the value of `#turn` when each shard last got a slot for that effect.
+   */
   readonly #turns = new Map<string, WeakMap<Waiter, number>>();
   #turn = 0;
   /** The current rate-limit period of each effect's log lines. */
   readonly #logged = new Map<string, { endMs: number; lines: number; leftOut: number }>();
   #running = 0;
-  /** Attempts that run, or whose end is not committed yet. */
+  /** The number of attempts that are running, or whose end is not committed yet. */
   #open = 0;
   readonly #onIdle: (() => void)[] = [];
   #isFinishing = false;
@@ -70,7 +77,7 @@ export class EffectHost {
     return !this.#isFinishing && this.#running < this.#max && (this.#slots.get(effect) ?? 0) < eachMax;
   }
 
-  /** `release` and `close` must follow, once each. */
+  /** Takes a concurrency slot for an attempt. The caller must later call `release` and `close`, once each. */
   take(effect: string, taker: Waiter, concurrency?: number): void {
     if (concurrency !== undefined) {
       this.#turn += 1;
@@ -86,7 +93,8 @@ export class EffectHost {
   release(effect: string): void {
     this.#slots.set(effect, (this.#slots.get(effect) ?? 0) - 1);
     this.#running -= 1;
-    // A shard that keeps getting slots of other effects is always last among the waiters, and would never get this one.
+    // Wake first the shard that has gone longest without a slot for this effect. A shard that keeps getting slots for
+    // other effects is always last among the waiters, and would otherwise starve.
     const turns = this.#turns.get(effect);
     const waiters = turns
       ? [...this.#waiters].sort((a, b) => (turns.get(a) ?? 0) - (turns.get(b) ?? 0))
@@ -94,19 +102,22 @@ export class EffectHost {
     for (const waiter of waiters) waiter.wake();
   }
 
-  /** The end of an attempt is committed, or never will be. */
+  /** Records that the end of an attempt is committed, or never will be. */
   close(): void {
     this.#open -= 1;
     if (this.#open === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
   }
 
-  /** A waiter is woken whenever a slot becomes free. */
+  /** Adds or removes a waiter. Waiters are woken whenever a slot becomes free. */
   setWaiting(waiter: Waiter, waits: boolean): void {
     if (waits) this.#waiters.add(waiter);
     else this.#waiters.delete(waiter);
   }
 
-  /** Undefined if the effect must not log now. Otherwise the number of its lines that were left out before this one. */
+  /**
+   * Applies the effect's log rate limit. Returns undefined if this line must be suppressed, and otherwise the number of
+   * lines that were suppressed before it.
+   */
   takeLogLine(what: string, nowMs: number): number | undefined {
     const period = this.#logged.get(what) ?? { endMs: 0, lines: 0, leftOut: 0 };
     this.#logged.set(what, period);
@@ -117,12 +128,12 @@ export class EffectHost {
     return period.lines > LOGGED.lines ? undefined : leftOut;
   }
 
-  /** Resolves when no attempt is open. Undefined if none is. */
+  /** Resolves when all attempts have ended and been committed or abandoned. Returns undefined if that is already so. */
   idle(): Promise<void> | undefined {
     return this.#open === 0 ? undefined : new Promise((resolve) => this.#onIdle.push(resolve));
   }
 
-  /** Like `idle`, for at most `timeoutMs`, and no attempt begins any more. For a host that stops. */
+  /** Begins the host's shutdown: no further attempts start. Then waits like `idle`, for at most `timeoutMs`. */
   finish(timers: Pick<Timers, "after">, timeoutMs: number): Promise<void> | undefined {
     this.#isFinishing = true;
     const idle = this.idle();
@@ -137,9 +148,14 @@ export class EffectHost {
 }
 
 export const LEASE_MS = 3_000;
-/** Extra lease time for an attempt from before a split, because its replica reports only after it has been retired. */
+/**
+ * Extra lease time for an attempt that began before a split. Its replica can report to the child shard only after the
+ * parent shard is retired.
+ */
 export const INHERITED_EXTRA_MS = 7_000;
-/** The next attempt may block for longer than the last one. */
+/**
+ * The lease grows by this multiple of the longest stall, because the next attempt may block for longer than the last.
+ */
 const STALL_FACTOR = 2;
 
 /**
@@ -152,7 +168,7 @@ const STALL_FACTOR = 2;
 export class EffectLease {
   /** When an effect was last found to block the event loop of this host. */
   blockedAtMs = Number.NEGATIVE_INFINITY;
-  /** A stall is dropped from this list if another one is at least as long and is remembered at least as long. */
+  /** The recent stalls. A stall is dropped if another one is at least as long and is remembered at least as long. */
   #stalls: { readonly ms: number; readonly untilMs: number }[] = [];
 
   /** The time by which the lease is longer than `LEASE_MS`. */

@@ -22,12 +22,12 @@ const STRAY_PERIOD_MS = 10_000;
 
 /** One attempt of an effect. */
 export interface Scope {
-  /** Type and name, for messages. */
+  /** The object type and effect name, for log and error messages. */
   readonly what: string;
   readonly task: Pick<Effect, "type" | "key" | "name" | "label">;
   readonly number: number;
   readonly state: "claimed" | "running" | "ended";
-  /** Writes the marker that names the effect, until the next turn of the event loop. */
+  /** Names the effect in the crash marker file (crash-marker.ts), until the next iteration of the event loop. */
   mark(): void;
 }
 
@@ -40,7 +40,10 @@ export class EffectScopes {
   #storage: Storage<Scope> | undefined;
   #beats: TimerHandle | undefined;
 
-  /** Somebody must read the logger, because a stray error may be seen nowhere else. `onError` must not throw. */
+  /**
+   * `env.logger` must be a logger that somebody reads, because an unhandled error may show nowhere else. `onError` must
+   * not throw.
+   */
   constructor(env: Pick<Env, "logger" | "metrics" | "timers" | "now">, watchdog?: Watchdog, onError?: ErrorHandler) {
     this.#onError = onError;
     this.#env = env;
@@ -62,12 +65,17 @@ export class EffectScopes {
     }
   }
 
-  /** Runs code of the host that an effect has called, so that the errors of the host still crash the process. */
+  /**
+   * Runs Drumline's own code outside the scope of the effect that has called it, so that unhandled errors in that code
+   * still crash the process.
+   */
   leave<T>(run: () => T): T {
     return this.#storage === undefined ? run() : this.#storage.run(undefined, run);
   }
 
-  /** Watches the event loop for as long as `isBusy` says that effects run. */
+  /**
+   * Sends heartbeats to the watchdog, so that it detects a blocked event loop, for as long as `isBusy` returns true.
+   */
   watch(isBusy: () => boolean): void {
     const watchdog = this.#watchdog;
     if (watchdog === undefined || this.#beats !== undefined) return;
@@ -80,7 +88,7 @@ export class EffectScopes {
     });
   }
 
-  /** If the process hangs or exits now, this effect is the cause. */
+  /** Records this effect as the cause, should the process hang or exit now. */
   blame(scope: Scope): void {
     this.leave(() => {
       scope.mark();
@@ -89,8 +97,9 @@ export class EffectScopes {
   }
 
   /**
-   * The context of an attempt lives on in the connections and timers that it has made. Once the attempt has ended, an
-   * error there is as likely the application's own, so it names no object.
+   * Reports an error that was left unhandled in an effect's async context. That context lives on in the connections and
+   * timers that the attempt has created. Once the attempt has ended, an error there is as likely to come from other
+   * application code, so the report names no object.
    */
   onStray({ what, task, number, state }: Scope, error: unknown, origin: string): void {
     const { logger, metrics } = this.#env;

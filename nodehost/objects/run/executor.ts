@@ -1,12 +1,12 @@
 /**
  * Runs the commands, alarms and messages of one shard.
  *
- * Commands that arrive together run one after the other, each on the state that the previous one left, and their outcomes
- * are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands wait. So no answer
- * is sent before everything it depends on is committed: answers, refusals and failures alike are part of the entry. If an
- * outcome is stale, because another leader changed the object first, its commands run again.
+ * Commands that arrive together run one after the other, each on the state that the previous one left, and their
+ * outcomes are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands
+ * wait. So no answer is sent before everything it depends on is committed: answers, refusals and failures alike are
+ * part of the entry. If an outcome is stale, because another leader changed the object first, its commands run again.
  *
- * The commands of an expired object are set aside until the object is removed, or its overdue work has postponed the
+ * The commands of an expired object are set aside until the object is removed, or its overdue tasks have postponed the
  * expiry.
  */
 
@@ -55,9 +55,12 @@ const CALLS_MAX = 512;
 const RUNS_MAX = 20;
 const SWEEP_MS = 100;
 const IDLE_QUEUES = 1024;
-/** The result of a task, which nobody reads. */
+/** The placeholder result with which a task is settled. Nobody reads it. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
-/** A placeholder for `removedError` while the outcome that proves the removal is being proposed. */
+/**
+ * Stands in for the answer of an effect's call to its removed object. It becomes `removedError` only after the outcome
+ * is committed, which proves that the removal was not a stale read.
+ */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
 /** A call of a command or query, from a client or from an effect. */
@@ -79,7 +82,7 @@ export function removedError({ type, key }: Pick<Message, "type" | "key">): OpEr
 interface Command {
   readonly call: MethodCall;
   readonly id: CallId;
-  /** Changes if its definition is replaced while the command waits. */
+  /** The method to run. It is looked up again if the definition is replaced while the command waits. */
   method: Method;
   readonly binding: Binding;
 }
@@ -88,14 +91,14 @@ interface Command {
 export interface Arrival {
   readonly recipient: Recipient;
   readonly signal: AbortSignal | undefined;
-  /** The shard's time. The other times come from the monotonic clock. */
+  /** The shard's wall-clock time at the arrival. The other times here come from the monotonic clock. */
   readonly timeMs: number;
   readonly arrivedMs: number;
   readonly timeoutMs: number;
   readonly deadlineMs: number;
 }
 
-/** What the executor needs to keep work away from an object that has expired. tasks/expiry-waits.ts implements it. */
+/** What the executor needs to delay commands and tasks of an expired object. tasks/expiry-waits.ts implements it. */
 interface Expiries {
   blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean;
   hurry(object: ObjectName, resume: () => void): void;
@@ -113,21 +116,24 @@ export interface ExecutorParts extends TaskParts {
 interface Pending {
   readonly work: Command | Task;
   readonly arrival: Arrival;
-  /** The position by which the recipient identifies this call. */
+  /** The call's index in its batch, by which the recipient identifies it. */
   readonly position: number;
   /** False once it is settled: answered, failed, canceled or timed out. */
   open: boolean;
-  /** Set while its outcome is proposed. */
+  /** The method's answer, set while the outcome is proposed. */
   answer: Answer | undefined;
   runs: number;
-  /** Rounded milliseconds: `waitMs` from its arrival to its last run, and `runMs` for that run. */
+  /**
+   * In whole milliseconds: `waitMs` is the time from the arrival to the last run, and `runMs` is the duration of that
+   * run.
+   */
   waitMs: number;
   runMs: number;
   /** Stops listening to the caller's signal. */
   unlisten: (() => void) | undefined;
 }
 
-/** The work of one object, in the order of its arrival. */
+/** The commands and tasks of one object, in the order of their arrival. */
 interface Queue {
   readonly type: string;
   readonly key: string;
@@ -153,16 +159,22 @@ export class Executor {
   readonly #counters: ExecutorParts["counters"];
   readonly #turns: ShardQueue;
   readonly #wait: QueueWait;
-  /** Tasks of the current slice that found no capacity for their messages, and the tasks queued behind them. */
+  /**
+   * The tasks of the current `runTasks` call that found no capacity for their messages, and the tasks queued behind
+   * them.
+   */
   #blocked = new Map<Task, Backpressure>();
   /**
-   * By type and key. Idle queues are kept for a while, because removing each one immediately costs more in memory management
-   * than it saves.
+   * The queue of each object, by type and key. Idle queues are kept for a while, because removing each one immediately
+   * costs more in memory management than it saves.
    */
   readonly #queues = new Map<string, Map<string, Queue>>();
   #queueCount = 0;
   #queuesMax = IDLE_QUEUES;
-  /** Queues whose commands run in the next turn, or as soon as the host has capacity for their outcomes. */
+  /**
+   * Queues whose commands run in the executor's next time slice, or as soon as the host has capacity for their
+   * outcomes.
+   */
   #ready: Queue[] = [];
   #isScheduled = false;
   /**
@@ -178,11 +190,11 @@ export class Executor {
   /** The start time of the next run. It is taken from the end of the previous run, which saves reading the clock. */
   #clockMs = 0;
   /**
-   * After a slow run, proposed calls do not time out before this time. Otherwise their callers would retry, and they would
-   * run again.
+   * After a slow run, proposed calls do not time out before this time. Otherwise their callers would retry, and the
+   * slow commands would run again.
    */
   #graceEndMs = 0;
-  /** Which writes the host accepts in the current turn. */
+  /** Which writes the host has capacity for, read once at the start of each time slice. */
   #accepts: Accepts = "all";
 
   constructor(replica: ReplicaPort, parts: ExecutorParts) {
@@ -197,14 +209,17 @@ export class Executor {
     this.#wait = new QueueWait(parts.slices.meter, replica.shardId);
   }
 
-  /** Reads the clocks once for all commands that `add` gets in this turn. */
+  /** Creates the `Arrival` for a batch of commands, so that the clocks are read once for all of them. */
   arrival(recipient: Recipient, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): Arrival {
     const arrivedMs = this.#replica.env.now();
     const timeMs = shardTime(this.#replica);
     return { recipient, signal, timeMs, arrivedMs, timeoutMs, deadlineMs: arrivedMs + timeoutMs };
   }
 
-  /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its answer or error. */
+  /**
+   * Queues a command, or throws an OpError if it is not accepted. Its answer or error later goes to
+   * `arrival.recipient`.
+   */
   add(call: MethodCall, method: Method, arrival: Arrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
@@ -225,21 +240,27 @@ export class Executor {
     this.#enqueue(queue, command, arrival, position);
   }
 
-  /** Throws if the command would wait for too long. Objects take turns, so a quiet one does not wait for a hot one. */
+  /**
+   * Throws if the command would wait too long in the queue. Objects are served round-robin, so the estimate for an idle
+   * object does not include the whole backlog of a busy object.
+   */
   #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: Arrival): void {
     const ahead = Math.min(this.#openCount, (waiting.length + 1) * (this.#ready.length + this.#proposed.length));
     if (!this.#wait.exceeds(ahead, timeoutMs, arrivedMs) || this.#wasApplied(command)) return;
     throw this.#wait.reject(1, timeoutMs, arrivedMs);
   }
 
-  /** The retry of a command that was applied only fetches its stored answer, so it is never rejected for overload. */
+  /**
+   * True if the command has a stored answer. Such a retry only fetches that answer, so it is never rejected for
+   * overload.
+   */
   #wasApplied({ call, id }: Command): boolean {
     return typeof this.#replica.machine.answers.find(id, call.caller ?? "") === "object";
   }
 
   /**
-   * Settles when all tasks have settled, and resolves to the tasks that must wait for capacity. Rejects if the outcome of any
-   * task may not have been applied.
+   * Runs the tasks, and resolves, once all have settled, to those that must wait for capacity. Rejects if the outcome
+   * of any task may not have been applied.
    */
   async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Backpressure>> {
     this.#blocked = new Map();
@@ -322,7 +343,7 @@ export class Executor {
     this.#schedule();
   }
 
-  /** Returns false if nothing is left to run. */
+  /** Schedules a time slice for the ready queues. Returns false if there are none. */
   readonly #schedule = (): boolean => {
     if (this.#ready.length === 0) return false;
     if (!this.#isScheduled) this.#replica.env.timers.soon(this.#awaitTurn);
@@ -369,7 +390,8 @@ export class Executor {
       const next = this.#accepts === "nothing" ? undefined : this.#nextOf(queue);
       if (next !== undefined) {
         const withNext = bytes + argumentBytesOf(next);
-        // No later object may overtake this one. Otherwise calls with more time left would starve it.
+        // If this command must wait for space in the log, all later objects wait too. Otherwise calls with more time
+        // left would starve it.
         isLogBusy = !capacity.fitsInLog(next.arrival, withNext, this.#clockMs);
         if (isLogBusy || !capacity.hasRoom(withNext)) {
           this.#ready.push(queue);
@@ -393,7 +415,10 @@ export class Executor {
     if (this.#ready.length > 0) capacity.wait(this.#schedule);
   }
 
-  /** The first command or task of an object that is still worth running. */
+  /**
+   * Returns the object's first command or task that is not settled, and rejects commands that would miss their
+   * deadline.
+   */
   #nextOf({ waiting }: Queue): Pending | undefined {
     for (const pending of waiting) {
       const { work, open } = pending;
@@ -407,7 +432,10 @@ export class Executor {
     queue.waiting = NONE;
   }
 
-  /** An outcome must not depend on a read of a damaged table, even if the command has caught the error. */
+  /**
+   * Runs an object's queue, and fails its calls if a read has hit corrupt data. An outcome must not depend on such a
+   * read, even if the command has caught the error.
+   */
   #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine } = this.#replica;
     const { damagedReads } = machine;
@@ -424,7 +452,10 @@ export class Executor {
     }
   }
 
-  /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */
+  /**
+   * Runs commands of one object until their outcomes fill an entry or the time `endMs` is reached. Returns undefined if
+   * none had to run.
+   */
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine, env, budgets } = this.#replica;
     const batch = new CommandBatch(machine, queue, now, budgets);
@@ -473,7 +504,7 @@ export class Executor {
     pending.runMs = Math.round(nowMs - this.#clockMs);
     this.#clockMs = nowMs;
     if (this.#replica.slices !== undefined) this.#wait.onServed(1, pending.waitMs, nowMs);
-    // Without an outcome, no commit follows.
+    // A run without an outcome is never committed, so log it now if it was slow.
     if (pending.answer === undefined) this.#logIfSlow(pending, nowMs);
   }
 
@@ -486,7 +517,10 @@ export class Executor {
     this.#application.slowCalls.log(call, nowMs);
   }
 
-  /** The scheduler has already checked all tasks, but an object may expire between that check and the turn of its message. */
+  /**
+   * True if the command or task must wait because its object has expired. The task scheduler has already checked all
+   * tasks, but an object may expire between that check and the run of its message.
+   */
   #hasExpiredFor(work: Command | Task, { stored, now }: CommandBatch): boolean {
     const { expiry } = this.#parts;
     return "call" in work
@@ -506,11 +540,12 @@ export class Executor {
     });
   }
 
-  /** The result of a call that has run already, or must not run. */
+  /** Returns the stored answer of a call that has already run, or an error if it must not run. Otherwise undefined. */
   #knownResult(command: Command, { machine, now, stored }: CommandBatch): ObjectAnswer | OpError | undefined {
     const known = storedResult(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
-    // One batch has one state, so it must not run two versions of the code.
+    // Use the current definition. The commands of a batch share one state, so they must not run two versions of the
+    // code.
     const definition = machine.definitions.get(command.method.type);
     if (definition !== command.method.definition) {
       const method = definition && this.#parts.application.methods(definition).named.get(command.method.name);
@@ -542,13 +577,15 @@ export class Executor {
     const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
     const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
-    // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
+    // Propose an empty entry to advance the shard's time. Stored answers expire only through an entry, and if all
+    // commands are refused, no other entry comes.
     if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
     return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage}${heapHint(budgets, "answers")} (shard ${call.shardId})`);
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch, pending: Pending): Answer | undefined {
-    // This answer is not stored, so that a later object can use the same idempotency key.
+    // The calling effect belongs to an object that was removed. This answer is not stored, so that a later object with
+    // the same key can use the same idempotency key.
     if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
@@ -556,7 +593,7 @@ export class Executor {
     if (this.#accepts === "deletions" && stops("full", "command") && !batch.onlyDeletes(result))
       return void this.#settle(pending, this.#replica.capacity.refuse());
     const answer = batch.keep(result);
-    // The caller may correct the request and keep its idempotency key.
+    // Do not store this answer, so that the caller can correct the arguments and retry with the same idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
     batch.addCall({ id, answer, binding: shardSupports(batch.machine.level, "boundAnswers") ? binding : undefined });
     return answer;
@@ -571,7 +608,7 @@ export class Executor {
   readonly #untilAccepted: Backpressure = () =>
     this.#replica.capacity.accepts() === "nothing" ? this.#replica.capacity.refuse().message : undefined;
 
-  /** Undefined if the task must wait for capacity. */
+  /** Runs a task, and returns its answer, or undefined if the task must wait for capacity. */
   #runTask(task: Task, batch: CommandBatch): Answer | undefined {
     const untilRoom = this.#accepts === "all" ? undefined : this.#untilRoom;
     const ended = this.#accepts === "nothing" ? this.#untilAccepted : runTask(task, batch, this.#parts, untilRoom);
@@ -669,7 +706,10 @@ export class Executor {
       );
   }
 
-  /** The waiting tasks of the object fail too, or a message would overtake one of this group. */
+  /**
+   * Fails the calls of a group. The object's waiting tasks fail too, or a later message would overtake one in this
+   * group.
+   */
   #fail({ calls, queue }: Group, error: OpError): void {
     for (const pending of calls) this.#settle(pending, error);
     for (const pending of queue.waiting) if (!("call" in pending.work)) this.#settle(pending, error);
@@ -722,7 +762,10 @@ function argumentBytesOf({ work }: Pending): number {
   return "call" in work ? work.call.args.length : bytesOf(work);
 }
 
-/** A second attempt of a call waits until the first one is applied, and gets its answer. */
+/**
+ * True if `next` is a retry of a call in `calls`. The retry then waits until the first attempt is applied, and gets its
+ * answer.
+ */
 function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
   if (!("call" in next)) return false;
   const { number, client, alias } = next.id;

@@ -19,7 +19,10 @@ import type { Answer } from "../state/outcome.js";
 import { ALARM, shownName, TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
-/** JSON never holds this character, so the last one in a stored string begins the details. */
+/**
+ * Separates a task's stored error from its JSON details. JSON never contains this character, so the last occurrence
+ * marks the start of the details.
+ */
 const SEPARATOR = "\0";
 /**
  * A shard may have hundreds of thousands of failing messages, so each stores only a short text. The host's log has
@@ -28,10 +31,10 @@ const SEPARATOR = "\0";
 const TASK_TEXT_CHARS = 300;
 const TASK_STACK_CHARS = 200;
 const CALL_ARGUMENTS_BYTES = 4096;
-/** Length of the text of a failure. */
+/** The maximum length of a failure message, in characters. */
 export const ERROR_CHARS_MAX = 1000;
 const STACK_CHARS_MAX = 2000;
-/** The files that call the application. */
+/** The modules that call the application's code. Stack traces are cut off at their frames. */
 const RUN_URL = new URL("./application.js", import.meta.url).href;
 const ATTEMPT_URL = new URL("../effects/attempt.js", import.meta.url).href;
 
@@ -43,7 +46,9 @@ export interface FailedRun extends Message {
 export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
-  /** Effects of shards below feature level 4. */
+  /**
+   * The effects that have failed permanently in shards below feature level 4, which cannot list them in their state.
+   */
   readonly #givenUp: EncodedFailure[] = [];
   readonly #onError: ErrorHandler | undefined;
 
@@ -53,12 +58,12 @@ export class Failures {
     this.#onError = onError;
   }
 
-  /** Gives the error of a failed run to the application's tracker. */
+  /** Passes the error of a failed run to the application's `onError` handler. */
   track(answer: Answer, source: ErrorSource): void {
     this.#onError?.("error" in answer ? answer.error : new Error(answer.code), source);
   }
 
-  /** For a task whose failure is committed. */
+  /** Passes a task's error to `onError`. Call it once the failure is committed. */
   trackTask({ type, key, name, failures }: Task, answer: Answer): void {
     this.track(answer, { kind: "task", type, key, name: shownName(name), attempt: failures + 1 });
   }
@@ -67,13 +72,13 @@ export class Failures {
   textOfTask({ code, thrown, error }: Answer, timeMs: number): string {
     const [frame = ""] = thrown?.stack.split("\n") ?? [];
     const whole = thrown?.text ?? "";
-    // Truncating the end would lose the causes.
+    // Shorten a long error with `describeThrown`, because cutting off its end would lose its causes.
     const text = whole.length <= TASK_TEXT_CHARS ? whole : describeThrown(error ?? whole, TASK_TEXT_CHARS);
     const details = [timeMs, this.#hostId, text, cut(frame, TASK_STACK_CHARS)];
     return `${code}${SEPARATOR}${JSON.stringify(details)}`;
   }
 
-  /** Also tracks the error of a call. */
+  /** Keeps a failed run in this host's list of recent failures. The error of a call is also passed to `onError`. */
   remember(shardId: ShardId, run: FailedRun, answer: Answer, timeMs: number): void {
     const { code, thrown } = answer;
     const { type, key, name, caller } = run;
@@ -136,15 +141,15 @@ export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);
 }
 
-/** What was thrown, with its codes and causes. Never throws. */
+/** Describes a thrown value, with its codes and causes. Never throws. */
 export function textOf(thrown: unknown): string {
   return describeThrown(thrown, ERROR_CHARS_MAX);
 }
 
-/** The text of an exception and the application's frames of its stack, both cut. */
+/** Returns the text of an exception and the application's frames of its stack, both truncated. */
 export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
   const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
-  // The frames from here on are those of the host.
+  // Find the first frame of Drumline's own code. It and all later frames are dropped.
   const own = frames.findIndex(
     (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
   );

@@ -1,10 +1,12 @@
 /**
- * The gate: one table that says whether work may run now, for each kind of work and each state that can be in its way.
- * All work of a shard asks here, and only state/ and the code of splits test by themselves whether it is frozen. A
- * new kind of work is a row and a new state is a column, so that no path can forget a state.
+ * The gate: one table that says whether an activity (a command, a query, a timer and so on) may run now, for each
+ * condition that can block it. All activities of a shard consult this table; only state/ and the split code test for a
+ * frozen shard themselves. A new activity is a row and a new condition is a column, so that no code path can forget a
+ * condition.
  *
- * The gate decides, and the component that owns the work acts on the verdict. Calls wait in waits.ts, and tasks in the
- * scheduler. The state machine decides again when it applies an entry, because a freeze may overtake any work.
+ * The gate only decides, and the component that runs the activity acts on the verdict. Calls wait in waits.ts, and
+ * tasks in the task scheduler. The state machine checks again when it applies an entry, because the shard may be frozen
+ * for a split in between.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -17,15 +19,18 @@ import { awaitsVersion, isMessage, methodOf, type Task } from "../state/task-sto
 import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
 
 /**
- * Besides the states of the shard:
+ * A condition that can block an activity. Besides the shard's states (state/shard-state.ts), these are:
  * - expired: the object is past its expiry, and is not removed yet.
  * - tooNew: a newer version of the application than this host's has written the object or stored the task, as after a
  *   rollback.
- * - full: the host has no space for more data. Work that adds nothing still runs (deletions.ts).
+ * - full: the host has no space for more data. Commands and tasks that add nothing still run (deletions.ts).
  */
 export type Obstacle = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
 
-/** "forwarded": the child with the object's key does the work. "skips": the work runs, and leaves the object out. */
+/**
+ * What happens to an activity. "forwarded": after a split, the child shard that owns the object's key runs it. "skips":
+ * it runs, but leaves the object out.
+ */
 export type Verdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
 
 type Cells = [Verdict, Verdict, Verdict, Verdict, Verdict, Verdict];
@@ -35,8 +40,9 @@ function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
 }
 
 /**
- * A retired shard refuses work on many objects, because its sender would mistake a partial result for the whole.
- * Queries wait for a frozen shard, because a child may have accepted commands already.
+ * The verdict for each activity and condition. A retired shard (the parent of a finished split) refuses requests that
+ * cover many objects, because the sender would mistake a partial result for the whole. Queries wait while a shard is
+ * frozen for a split, because a child may have accepted commands already.
  */
 // biome-ignore format: the columns are aligned
 export const GATE = {
@@ -56,7 +62,7 @@ export const GATE = {
   // Sending the outbox to other shards, and accepting their messages into the inbox.
   sending:         row(["waits", "runs",    "runs",      "runs",  "runs",    "runs"]),
   delivery:        row(["runs",  "refused", "refused",   "runs",  "runs",    "refused"]),
-  // Filling indexes, freeing rows, and committing the shard's time.
+  // Background maintenance: building indexes, removing unreferenced rows, and committing the shard's time.
   upkeep:          row(["runs",  "waits",   "forwarded", "runs",  "skips",   "waits"]),
   // Operations: on many objects, such as an import; on one object; and the admin requests of splits and backups.
   shardOperation:  row(["runs",  "waits",   "refused",   "runs",  "runs",    "refused"]),
@@ -69,7 +75,7 @@ export type Work = keyof typeof GATE;
 
 type Shard = Pick<ShardMachine, "received" | "split">;
 
-/** The verdict for the current state of the shard. */
+/** Says whether this activity may run, given whether the shard is open, paused, frozen or retired. */
 export function verdictOf(work: Work, shard: Shard): Verdict {
   const state = shardStateOf(shard);
   return state === "open" ? "runs" : GATE[work][state];
@@ -79,19 +85,22 @@ export function mayRun(work: Work, shard: Shard): boolean {
   return verdictOf(work, shard) === "runs";
 }
 
-/** The error for work that the state of the shard refuses. A sender may try a frozen shard again. */
+/**
+ * Returns the error for a request that a frozen or retired shard refuses. Only the error of a frozen shard is
+ * retryable.
+ */
 export function refusalOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
   return shardStateOf(machine) === "retired" ? splitError(shardId) : frozenError();
 }
 
 /**
- * For work that has passed the gate and has waited for something else since. Throws if the shard has frozen meanwhile.
+ * Checks the gate again after an activity has waited for something else. Throws if a split has frozen the shard since.
  */
 export function checkStillRuns(work: Work, shard: Shard): void {
   if (!mayRun(work, shard)) throw frozenError();
 }
 
-/** False if the work runs in spite of the obstacle. */
+/** True if this condition keeps the activity from running normally. */
 export function stops(obstacle: Obstacle, work: Work): boolean {
   return GATE[work][obstacle] !== "runs";
 }
@@ -103,12 +112,12 @@ export function workOf(task: Task): Work {
   return isEffect(task) ? "effect" : "timer";
 }
 
-/** Says why a call or message waits. */
+/** Returns the message that explains why a call or message waits for an expired object. */
 export function expiredText({ type, key }: ObjectName): string {
   return `${type} ${JSON.stringify(key)} has expired, and its overdue timers and their effects run first, once no import holds them back`;
 }
 
-/** Returns an error text if a newer version has written the object, and that stops the work. */
+/** Returns an error message if a newer version of the type has written the object, and that blocks this activity. */
 export function tooNew(
   work: Work,
   stored: Stored | undefined,
@@ -121,17 +130,21 @@ export function tooNew(
   return `version ${stored.version} wrote ${what}, and this host has version ${version}: ${ways}`;
 }
 
-/** Refuses a read of such an object. The client then asks each other replica once, because one may have the version. */
+/**
+ * Throws DL_ERR_VERSION for a read of an object that a newer version of the type has written. The client then asks each
+ * other replica once, because one may have that version.
+ */
 export function checkNotTooNew(work: Work, stored: Stored | undefined, definition: ObjectDefinition): void {
   const refusal = tooNew(work, stored, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal, { fields: { reason: "tooNew" } });
 }
 
 /**
- * Says why the task must wait for a newer version; undefined if it may run. An effect does not see its object.
+ * Returns the reason why the task must wait for a newer version of its type, or undefined if it may run. An effect does
+ * not read its object, so only the version of the task matters for it.
  *
- * A task that waits is recorded as failed, which lists it and takes it out of the budget of its inbox. It is not tried
- * again and again, so its messages keep their order. It runs immediately on a host that has the version.
+ * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. It is
+ * not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
  */
 export function newerReason(
   { definitions }: Pick<ShardMachine, "definitions">,

@@ -1,10 +1,11 @@
 /**
- * Lowers the budgets of a host's shards when their work would not fit into its heap together. Each kind of work gets a
- * part of the heap that nothing else uses. Shards may take from it freely until it is used up, and from then on each
- * has a budget in proportion to what it holds. So a shard is as full as its host, and refuses its largest users first.
+ * Lowers the memory budgets of a host's shards when their stored answers, messages and effects would not fit into its
+ * heap together. Each of these kinds gets a share of the heap that nothing else uses. Shards may take from that share
+ * freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So a shard is
+ * as full as its host, and refuses its largest users first.
  *
- * Invariant: only the runner's decision to accept work depends on these budgets. What an entry does never depends on
- * them, because replicas have different heaps.
+ * Invariant: these budgets affect only whether the runner accepts a command or message. Applying an entry never depends
+ * on them, because replicas have different heaps.
  */
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
@@ -13,7 +14,7 @@ import { cacheOf, HEAP_SHARES, type HeapUser } from "../../../shared/types/heap.
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import type { ShardMachine } from "../state/machine.js";
 
-/** The budget of a shard's whole outbox is that of this many links. */
+/** A shard's whole outbox may be this many times as large as its budget for one destination shard. */
 export const FULL_LINKS_MAX = 4;
 
 type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers"> & HeapUser;
@@ -35,7 +36,7 @@ interface Kind {
 }
 
 const EFFECT_EXTRA_BYTES = 150;
-/** For each object that has effects: its entries in the task store, the budget and the queue. */
+/** The heap overhead of each object that has effects: its entries in the task store, the budget and the queue. */
 const EFFECT_USER_BYTES = 600;
 const MESSAGE_EXTRA_BYTES = 300;
 const CLIENT_EXTRA_BYTES = 400;
@@ -67,7 +68,8 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
   },
   effects: {
     bytesMax: LIMITS.shardEffectsBytesMax,
-    // The last effect is refused at 1.5 budgets. If all of them fail then, their short errors still fit into the heap.
+    // New effects are refused entirely at 1.5 times the host's budget. Even if all effects fail at that point, their
+    // shortened errors still fit into the heap.
     share: 0.45,
     slope: 3,
     bytes: ({ tasks }) => tasks.effectBudget.bytes,
@@ -76,27 +78,31 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
   },
 };
 
-/** Each kind keeps this fraction of the heap, so that an application whose own data is large can still work. */
+/**
+ * Each kind of budget gets at least this fraction of the heap, so that an application with much data of its own still
+ * works.
+ */
 const SHARE_MIN = 1 / 64;
 /**
- * A shard keeps this fraction of an even share, so that it still accepts some work while another one fills the host.
+ * A shard gets at least this fraction of an even share of the host's budget, so that it still accepts some requests
+ * while another shard fills the host.
  */
 const EVEN_SHARE_MIN = 1 / 4;
-/** An effect takes up to this many times its counted size. */
+/** A proposed effect is assumed to take this many times its counted size in the heap. */
 const PROPOSED_FACTOR = 3;
 /** How long the sums are cached, because adding up all shards for each command would cost too much. */
 const SUMS_MS = 20;
 
-/** The heap bytes that the work of one kind uses in this state machine. */
+/** Returns the heap bytes that this state machine uses for one kind of data, such as stored answers or effects. */
 export function heapBytesOf(machine: Holder, kind: ShardBudget): number {
   return KINDS[kind].bytes(machine) + KINDS[kind].extraBytes(machine);
 }
 
 /** The budgets of one shard. */
 export interface Budgets {
-  /** In the bytes that the shard counts. */
+  /** The shard's current budget for this kind, in the shard's counted bytes, which exclude heap overhead. */
   bytesMax(kind: ShardBudget): number;
-  /** The used share of the host's budget; 0 if the shard has no such work. */
+  /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
   hostFullness(kind: ShardBudget): number;
   /** Size of the effects that commands have started, and that are not applied yet. */
   readonly proposedBytes: number;
@@ -104,7 +110,7 @@ export interface Budgets {
   propose(bytes: number): void;
 }
 
-/** For a host whose heap is not known, as on simulated time. */
+/** Constant budgets, for a host whose heap size is not known, as in a simulation. */
 export const FIXED_BUDGETS: Budgets = {
   bytesMax: (kind) => KINDS[kind].bytesMax,
   hostFullness: () => 0,
@@ -112,7 +118,7 @@ export const FIXED_BUDGETS: Budgets = {
   propose() {},
 };
 
-/** The suffix of the error message when work is refused. */
+/** Returns a hint to append to an overload error if the host's heap has lowered the budget, and otherwise "". */
 export function heapHint(budgets: Budgets, kind: ShardBudget): string {
   return budgets.bytesMax(kind) < KINDS[kind].bytesMax ? " for the heap of this host (--max-old-space-size)" : "";
 }
@@ -123,9 +129,13 @@ export class HeapBudgets {
   readonly #timers: Pick<Timers, "after">;
   readonly #limitBytes: number;
   readonly #collections: TimerHandle;
-  /** Followers count too: they hold the same work. */
+  /**
+   * The state machines of all replicas on the host. Followers count too, because they store the same tasks and answers.
+   */
   readonly #machines = new Set<Holder>();
-  /** The part of the heap that the host may fill with each kind: what was free, and what this kind had. */
+  /**
+   * The heap that is available to each kind: what was free at the last garbage collection, plus what that kind used.
+   */
   readonly #availableBytes: Sums;
   #sums: Sums | undefined;
   #proposedBytes = 0;
@@ -136,9 +146,9 @@ export class HeapBudgets {
     const usable = HEAP_SHARES.full * this.#limitBytes;
     this.#availableBytes = byKind(() => usable);
     this.#collections = heap.onCollected((liveBytes) => {
-      // Decoded objects are evicted from the cache when work needs the memory.
+      // Do not count the cache of decoded objects, because it shrinks when the memory is needed.
       const neededBytes = liveBytes - this.#cacheBytes();
-      // Counted bytes may lie outside of the heap, as large arguments do.
+      // Clamp at 0, because counted bytes may lie outside the heap, as large arguments do.
       const available = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
       Object.assign(this.#availableBytes, byKind(available));
     });
@@ -155,7 +165,7 @@ export class HeapBudgets {
       propose: (bytes: number) => {
         budgets.proposedBytes += bytes;
         this.#proposedBytes += bytes;
-        // The proposed effects are now counted in the state machine.
+        // These effects have moved from the proposal into the state machine, so add them to its cached sum.
         if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
       },
     };

@@ -11,12 +11,15 @@ export interface TimedRuns extends RunCounts {
 
 /** The runs of a replica since the last `take`. */
 export interface TakenRuns {
-  /** By type and name. */
+  /** The counts by object type and method name. */
   readonly runs: ReadonlyMap<string, ReadonlyMap<string, TimedRuns>>;
   readonly hotKeys: readonly HotKey[];
 }
 
-/** An object with more than one in this many runs of its replica is certain to be noticed. */
+/**
+ * The size of the table of hot keys. An object with more than 1 / `COUNTED_KEYS` of its replica's runs is sure to be in
+ * it.
+ */
 const COUNTED_KEYS = 64;
 
 /** Returns zeroed counts. */
@@ -27,14 +30,14 @@ export function noTimedRuns(): TimedRuns {
 
 export class MethodCounters {
   #runs = new Map<string, Map<string, TimedRuns>>();
-  /** By type and key. Undefined unless keys may be shown. */
+  /** The run counts of the busiest objects, by type and key. Undefined unless the option `showKeys` is set. */
   readonly #keys: Map<string, { readonly type: string; readonly key: string; runs: number }> | undefined;
 
   constructor(countsKeys: boolean) {
     this.#keys = countsKeys ? new Map() : undefined;
   }
 
-  /** `kind` is an `AnswerKind`, whose values are the positions in `RUN_OUTCOMES`. */
+  /** Counts one run that took `ms`. `kind` is an `AnswerKind`, whose values are the positions in `RUN_OUTCOMES`. */
   count({ type, name }: { readonly type: string; readonly name: string }, key: string, kind: number, ms: number): void {
     const runs = this.#runs.get(type)?.get(name) ?? this.#begin(type, name);
     let at = 0;
@@ -58,7 +61,10 @@ export class MethodCounters {
     return runs;
   }
 
-  /** The algorithm of Misra and Gries: when the table is full and a new key arrives, all counts go down by one. */
+  /**
+   * Counts a key with the Misra-Gries algorithm: when the table is full and a new key arrives, all counts go down by
+   * one.
+   */
   #countKey(type: string, key: string): void {
     const keys = this.#keys;
     if (keys === undefined) return;

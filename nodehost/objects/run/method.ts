@@ -18,9 +18,12 @@ export interface Method {
   readonly definition: ObjectDefinition;
   readonly type: string;
   readonly name: string;
-  /** Type and name, for messages. */
+  /** "type.method", for log and error messages. */
   readonly what: string;
-  /** Names of its answer and of the state that it leaves, for messages. Made once, because every run needs them. */
+  /**
+   * Descriptions of the method's answer and resulting state, for error messages. Built once, because every run needs
+   * them.
+   */
   readonly ofAnswer: string;
   readonly ofState: string;
   readonly run: (...args: never[]) => unknown;
@@ -30,7 +33,7 @@ export interface Method {
   readonly schemas: readonly ArgumentSchema[] | undefined;
 }
 
-/** A call from outside, which has no kind, or a task, which has no caller. */
+/** What a method runs for: either a call, which has no `kind`, or a task, which has no `caller`. */
 export type Invocation =
   | (Pick<InsideMessage, "key" | "args" | "from"> & { readonly kind?: undefined; readonly caller?: string | undefined })
   | (Task & { readonly caller?: undefined });
@@ -43,9 +46,9 @@ export interface Subject {
   readonly stored?: Stored | undefined;
   /** The time at which the object has expired, while its overdue timers run. */
   readonly expiredMs?: number | undefined;
-  /** May throw, because `initial` and `migrate` are the application's. */
+  /** Returns the object's state. May throw, because it can run the application's `initial` or `migrate`. */
   state(definition: ObjectDefinition): Tree;
-  /** Its rows, without tentative changes. */
+  /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
   rows(): RowDraft;
   /** Says why there is no capacity for effects of this size; undefined if there is. */
   startBlockReason?(effect: Effect, bytes: number, isTask: boolean): string | undefined;
@@ -54,22 +57,24 @@ export interface Subject {
 /** The answer of one run, and all that it has changed. */
 export interface RunResult {
   answer: Answer;
-  /** Undefined if nothing changed. */
+  /** The encoded changes of the state, or undefined if it has not changed. */
   changes: Uint8Array | undefined;
-  /** Size of the tentative changes in the subject's rows; 0 if none count. */
+  /** The size of the run's changes to collection rows; 0 if there are none to write. */
   rowBytes: number;
-  /** The values of the next state, if it is written and its type has indexes. */
+  /** The index values of the resulting state, if that state is written and its type has indexes. */
   indexed: Indexed | undefined;
   removed: boolean;
   /** `null` clears the alarm, `undefined` leaves it. */
   alarmMs: number | null | undefined;
   alarmProvenance: Provenance | undefined;
   sent: Envelope[] | undefined;
-  /** Size of its messages, timers and effects, and of the effects alone. */
+  /**
+   * `sentBytes` is the size of the run's messages, timers and effects. `startedBytes` is the size of its effects alone.
+   */
   sentBytes: number;
   startedBytes: number;
   taskChanges: TaskChange[] | undefined;
-  /** A timer, effect or reply will come back to the object. */
+  /** True if the run has set a timer, started an effect or sent an ask, so that a task will come back to the object. */
   isAwaited: boolean;
 }
 
@@ -109,12 +114,17 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
   return Object.keys({ ...commands, ...queries }).filter((name) => !internal.includes(name));
 }
 
-/** The version of its type under which the work was stored. Below feature level 4 only its object knows one. */
+/**
+ * Returns `context.from` for a task: the type version under which the task was stored. Below feature level 4 tasks
+ * store no version, so that of their object is used.
+ */
 export function fromOf({ provenance }: Task, stored: Stored | undefined, current: number): number {
   return (provenance ?? stored)?.version || current;
 }
 
-/** The arguments after the context. Throws WrongArguments or MalformedError. */
+/**
+ * Decodes and validates the arguments that a method gets after its context. Throws WrongArguments or MalformedError.
+ */
 export function argumentsOf(invocation: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
   let args = kind === "alarm" ? [] : decodeValue(invocation.args);
   if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} must be an array`);

@@ -18,10 +18,10 @@ import type { ShardMachine } from "../state/machine.js";
 import { FROZEN } from "../state/split.js";
 import type { Budgets } from "./heap-budgets.js";
 
-/** Timeout of the requests that a replica makes on its own, and retries. */
+/** Call options for the requests that a replica makes on its own behalf, and retries if they time out. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
-/** Time limit of a call that has none of its own. */
+/** The default timeout of a call. */
 export const CALL_TIMEOUT_MS = 10_000;
 
 export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions, arrivedMs: number): JobLimit {
@@ -36,7 +36,7 @@ export interface ObjectPeers {
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
   /** A number that changes whenever `shardOf` may answer differently. Absent if shards never split. @internal */
   mapVersion?(): number;
-  /** Like `shardOf`, for a shard whose slots have gone to its children. Absent if shards never split. @internal */
+  /** Like `shardOf`, for a shard `from` that has been split. Absent if shards never split. @internal */
   successorOf?(from: ShardId, key: string): ShardId | undefined;
   /** Watches a query on any host with a replica of the shard. Absent if shards never split. @internal */
   watch?(shardId: ShardId, query: Uint8Array, options: CallOptions): AsyncIterable<WatchedValue<unknown>>;
@@ -53,34 +53,47 @@ export interface ReplicaPort {
   time(): number;
   /** The feature level that all replicas of the shard are known to support. */
   level(): number;
-  /** Tells the host that the shard has reached a level, so that no older version opens its directory. */
+  /** Tells the host that the shard has reached a feature level, so that no older version opens the data directory. */
   keepLevel(level: number): void;
   /** False while the host waits to learn the time of the deployment. */
   knowsTime(): boolean;
-  /** Throws an OpError if the machine cannot be read, for example while it restores a snapshot. */
+  /** Throws an OpError if the state machine cannot be read, for example while it restores a snapshot. */
   checkReadable(): void;
-  /** Throws an OpError if the replica does not work. */
+  /**
+   * Returns the leader and term, or undefined if no leader is known. Throws an OpError if the replica is not running.
+   */
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
-  /** True if this replica of the shard was removed from its members, and so never runs again. */
+  /** True if the given replica was removed from the shard's membership, and so never runs again. */
   wasRemoved(replicaId: number): boolean;
-  /** Rises when the shard is recovered or restored, after which its log indexes can repeat. A child begins with 0. */
+  /**
+   * The shard's lineage. It rises when the shard is recovered or restored, after which log indexes can repeat. The
+   * child of a split starts at 0.
+   */
   lineage(): number;
   /** The name of the shard's keyspace, if the host knows it. */
   keyspace?(): string | undefined;
   readonly capacity: ShardCapacity;
-  /** `onlyDeletes`: the replica accepts only deletions, and the caller has made sure that the entry adds nothing. */
+  /**
+   * Proposes an entry, and calls `settled` with the result. Set `onlyDeletes` if the replica accepts only deletions,
+   * and the entry is known to add no data.
+   */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Starts a background snapshot that replaces the older snapshot and the log. Undefined without a disk. */
   compact?(): void;
-  /** The time budget that all shards of the host share. Undefined without a host. */
+  /** Shares out the host's CPU time among its shards, in time slices. Undefined without a host. */
   readonly slices?: CallSlices;
   /** Resolves when the next step of background work may run. Undefined without a host. */
   nextStep?(): Promise<void> | undefined;
-  /** Rejects with what a caller is told about a type or method that this host lacks. Default: with `error`. */
+  /**
+   * Rejects with the error to give a caller for a type or method that this host lacks. Default: rejects with `error`.
+   */
   explainUnknown?(error: OpError): Promise<never>;
-  /** Resolves when the machine has everything that was acknowledged before the call. */
+  /**
+   * The barrier for a linearizable read: resolves when the state machine has applied every write that was acknowledged
+   * before the call.
+   */
   readPoint(options: CallOptions): Promise<unknown>;
-  /** Calls `query` after a read point and after changes of the state, and yields each new answer. */
+  /** Calls `query` once as a linearizable read and again after changes of the state, and yields each new answer. */
   watch(
     query: (machine: ShardMachine) => Uint8Array,
     options: ObjectWatchOptions,
@@ -93,20 +106,23 @@ export function shardTime(replica: ReplicaPort): number {
 }
 
 /**
- * The error for work that was interrupted by a freeze. The work has had no effect, and its next attempt waits for the
- * end of the split.
+ * The error for a request that was interrupted because the shard froze for a split. The request has had no effect, and
+ * its retry waits for the end of the split.
  */
 export function frozenError(): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", "it is being split");
 }
 
-/** The error for a request that a retired shard does not forward. No replica of the shard will ever answer it. */
+/**
+ * The error for a request to a shard that was split, if the request is not forwarded to a child. No replica of the
+ * shard will ever answer it.
+ */
 export function splitError(shardId: ShardId): OpError {
   const what = `shard ${shardId} was split, and other shards have its objects: begin again`;
   return new OpError("DL_ERR_INVALID_OPERATION", what, { fields: { reason: "wasSplit" } });
 }
 
-/** The result of an applied entry, or why there is none. */
+/** Returns the state machine's result for a proposal, or an error if the entry was not applied. */
 export function appliedOf({ result, error }: RequestResult): Result | OpError {
   if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
   if (result?.value === FROZEN.value) return frozenError();
@@ -114,8 +130,8 @@ export function appliedOf({ result, error }: RequestResult): Result | OpError {
 }
 
 /**
- * Resolves when the entry is applied. A large entry, such as a page of an import, must fit into the budget of in-flight
- * writes.
+ * Proposes an entry, and resolves when it is applied. Rejects a large entry, such as a page of an import, if it does
+ * not fit into the budget of in-flight writes.
  */
 export async function commit(
   replica: ReplicaPort,
@@ -133,7 +149,7 @@ export function reachableLevel(replica: ReplicaPort): number {
   return Math.min(replica.level(), FEATURE_LEVEL);
 }
 
-/** Raises the shard's feature level as far as its host may. Throws DL_ERR_VERSION if that is below `level`. */
+/** Raises the shard's feature level as far as this host may. Throws DL_ERR_VERSION if that is below `level`. */
 export async function demandLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},

@@ -19,16 +19,23 @@ const TASK_BACKOFF: Backoff = { minMs: 1_000, maxMs: 3_600_000 };
 const EFFECT_BACKOFF: Backoff = { minMs: 1_000, maxMs: 300_000 };
 /** The longest pause of one step of backoff is this many times its shortest. */
 const SPREAD = 1.5;
-/** A pause that a provider has requested with `RetryAfter` is extended by up to this share, and by at most a minute. */
+/**
+ * The jitter for a delay that an effect has requested with `RetryAfter`: up to this share is added, at most a minute.
+ */
 const NAMED_JITTER = { share: 0.1, maxMs: 60_000 };
 
-/** A default bound is adjusted so that it does not conflict with the bound that the effect has set. */
+/**
+ * Returns an effect's backoff bounds. If the effect sets only one bound, the default of the other is adjusted to fit.
+ */
 export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
   const { minMs = Math.min(EFFECT_BACKOFF.minMs, retry.maxMs ?? Number.POSITIVE_INFINITY) } = retry;
   return { minMs, maxMs: retry.maxMs ?? Math.max(EFFECT_BACKOFF.maxMs, minMs) };
 }
 
-/** Doubles with each earlier failure, and never leaves the bounds: at `maxMs` the jitter shortens it. */
+/**
+ * Returns the delay before a retry. It doubles with each earlier failure, and never leaves the bounds: jitter usually
+ * lengthens it, but at `maxMs` shortens it.
+ */
 export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: RandomInts): number {
   const exactMs = backoffMs(minMs, maxMs, failures);
   const longestMs = Math.min(Math.floor(exactMs * SPREAD), maxMs);
@@ -37,7 +44,10 @@ export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: Ran
   return shortestMs + ((exactMs - shortestMs + random.int(choices)) % choices);
 }
 
-/** All tasks of one object get the same jitter, so that messages that have failed together run again in their order. */
+/**
+ * Returns the delay before a task's retry. All tasks of one object get the same jitter, so that messages that have
+ * failed together run again in their order.
+ */
 export function taskPauseMs(key: string, failures: number, random: RandomInts): number {
   const hasJitter = random.int(2 ** 30) > 0;
   const share = hasJitter ? slotOf(`${failures} ${key}`) / SLOTS : 0;

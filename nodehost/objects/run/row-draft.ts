@@ -13,17 +13,20 @@ import { KeyGaps } from "../table/key-gaps.js";
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
 const ROW_BYTES = 8;
 const COLLECTION_BYTES = 96;
-/** A scan may leave a page at its first key, to jump over a gap. So its first page is short. */
+/**
+ * The number of stored keys that a scan reads first. It is small, because a scan may abandon a page at its first key to
+ * skip a range of deleted rows.
+ */
 const FIRST_PAGE_KEYS = 16;
 
 interface Pending {
   /** Id of the stored rows underneath the changes; undefined if there are none, or after `clear`. */
   readonly id: number | undefined;
-  /** An empty value is a deleted row. */
+  /** The changed rows, by key. An empty value marks a deleted row. */
   readonly rows: Map<string, string>;
   /** The keys of `rows` that are not deleted. */
   readonly order: SortedKeys;
-  /** Runs of stored rows that are deleted. */
+  /** Ranges of stored rows that are deleted, which scans skip. */
   readonly gaps: KeyGaps;
   size: number;
   last: number;
@@ -44,17 +47,17 @@ export class RowDraft {
     this.#stored = stored;
   }
 
-  /** Upper bound of the size of the tentative changes in an entry; 0 if there are none. */
+  /** An upper bound for the size that the current command's changes take in a log entry; 0 if there are none. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** The object whose rows lie below the changes. */
+  /** The stored object on whose rows the changes are overlaid. */
   get stored(): Stored | undefined {
     return this.#stored;
   }
 
-  /** True if a tentative change is not a deletion. */
+  /** True if the current command has written a row, and not only deleted rows. */
   get hasSetRows(): boolean {
     return this.#hasSetRows;
   }
@@ -71,7 +74,7 @@ export class RowDraft {
     return row && valueOfRow(row);
   }
 
-  /** The version that wrote a row that exists. Undefined if it is among the changes. */
+  /** Returns the type version that wrote an existing row, or undefined if the row was written in this draft. */
   versionOf(name: string, key: string): number | undefined {
     const { id } = this.head(name);
     if (id === undefined || this.#stored === undefined || this.#pending.get(name)?.rows.has(key) === true)
@@ -90,7 +93,7 @@ export class RowDraft {
     return firstOf(merged(pending.gaps.scan(source, range), pending.order.within(range), range.reverse), limit);
   }
 
-  /** An empty value deletes the row. Returns true if it existed. */
+  /** Sets a row, or deletes it if the value is empty. Returns true if the row existed. */
   set(name: string, key: string, value: string): boolean {
     const head = this.head(name);
     const last = value === "" ? head.last : lastKeyAfter(head.last, key);
@@ -127,7 +130,7 @@ export class RowDraft {
     this.commit();
   }
 
-  /** The committed changes. */
+  /** Discards the changes since the last `commit`, and returns the remaining ones. */
   changes(): CollectionChange[] {
     this.rollBack();
     return [...this.#pending].map(([name, { id, last, rows }]) => {
@@ -144,7 +147,10 @@ export class RowDraft {
     return pending;
   }
 
-  /** Reads in growing pages, because an unknown number of the rows may be deleted. */
+  /**
+   * Yields the stored keys in a range. It reads pages of growing size, because an unknown number of the rows may be
+   * deleted.
+   */
   *#storedKeys(id: number | undefined, range: KeyRange, firstCount: number): Generator<string> {
     for (let rest = range, count = firstCount; id !== undefined; count *= 2) {
       const keys = this.#data.rowKeys(id, rest, count);
@@ -156,7 +162,7 @@ export class RowDraft {
   }
 }
 
-/** An empty value deletes the row, and undefined reverts its change. */
+/** Records a row change. An empty value deletes the row, and undefined reverts the row's change. */
 function putRow({ rows, order, gaps }: Pending, key: string, value: string | undefined): void {
   const [existed, exists] = [Boolean(rows.get(key)), Boolean(value)];
   if (exists && !existed) order.add(key);

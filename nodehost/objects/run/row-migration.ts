@@ -36,8 +36,8 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
 }
 
 /**
- * Below feature level 4 rows count as the version of their object. Raising the object's version would therefore pass
- * off old rows as converted. Throws if the object has such rows.
+ * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4 rows store
+ * no version and are assumed to have their object's, so the old rows would then pass for converted ones.
  */
 export function checkKeepsRowVersions(stored: Stored | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;

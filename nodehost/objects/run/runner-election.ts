@@ -1,14 +1,14 @@
 /**
- * Decides whether this replica runs the commands of its shard. That is the leader, unless another replica has an older
- * version of the objects: then that one runs them, so that no state is migrated while the upgrade can be rolled back.
- * Leadership itself stays free for the masters to balance.
+ * Decides whether this replica is the runner of its shard. The runner is the leader, unless another replica has an
+ * older version of the object types. Then that replica runs the commands, so that no state is migrated while the
+ * upgrade can still be rolled back. Leadership itself stays free for the masters to balance.
  *
- * Replicas announce their versions in the log. One that stands in for the leader repeats that every second, and the
- * leader removes an announcement that is not repeated. Two runners at a time are safe: only one of their outcomes
- * applies. The last old replica withdraws its announcement when its host closes, so that commands need not wait for
- * that.
+ * Replicas announce their type versions in the log. A replica that is the runner instead of the leader repeats its
+ * announcement every second, and the leader removes an announcement that is not repeated. Two runners at a time are
+ * safe: only one of their conflicting outcomes applies. The last replica with the old version withdraws its
+ * announcement when its host closes, so that commands need not wait until the leader removes it.
  *
- * A child of a split begins with the announcements of its parent's replicas, as placeholders for its own. Nobody
+ * The child of a split begins with the announcements of its parent's replicas, as placeholders for its own. Nobody
  * repeats them, so the leader removes them like those of silent replicas.
  *
  * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
@@ -25,17 +25,18 @@ import { commit, OWN_REQUEST, type ReplicaPort, reachableLevel } from "./replica
 
 const ROUND_MS = 1_000;
 /**
- * Rounds without an announcement after which the leader drops a replica's versions. Counting rounds instead of time
- * keeps a stalled leader or a lost quorum from ending the chance to roll back.
+ * The number of checks, one per `ROUND_MS`, that may find no new announcement before the leader drops a replica's
+ * versions. Counting checks instead of time keeps a stalled leader or a lost quorum from ending the chance to roll
+ * back.
  */
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
- * How long the last old replica keeps running commands before it withdraws. If all hosts are being stopped, for example
- * to roll back, the others are gone by then, and migrate nothing.
+ * How long the last replica with the old version keeps running commands when its host closes. If all hosts are being
+ * stopped, for example to roll back, the others are gone by then, and migrate nothing.
  */
 const LINGER_MS = 2_000;
-/** The longest time that a withdrawal takes after the host's effects have ended. */
+/** The longest time that `withdraw` takes after the host's effects have ended. */
 export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
 
 export class RunnerElection {
@@ -43,12 +44,12 @@ export class RunnerElection {
   readonly #job: BackgroundJob;
   /** The background work that only the runner does. */
   #runnerJobs: readonly BackgroundJob[] = [];
-  /** The machine has everything that was committed before this term. */
+  /** The latest term in which the state machine is known to have applied all entries of earlier terms. */
   #caughtUpTerm = -1;
   /** Replicas that take precedence over this one as the runner, and replicas over which this one takes precedence. */
   #preferred: readonly number[] = [];
   #standsInFor: readonly number[] = [];
-  /** Rounds without a new announcement, by log index of the last one. */
+  /** How many checks have found each announcement unchanged, keyed by the announcement's log index. */
   #missed = new Map<number, number>();
   #nextRoundMs = 0;
   #isClosing = false;
@@ -71,14 +72,17 @@ export class RunnerElection {
     for (const job of this.#runnerJobs) job.wake();
   }
 
-  /** Call it after each change of the leader or of the shard's versions. */
+  /**
+   * Recomputes which replica takes precedence as the runner. Must be called after each change of the leader or of the
+   * shard's versions.
+   */
   review(): void {
     const { announced, written, replicaId } = this.#replica.machine;
     const others = [...announced].filter(([id]) => id !== replicaId);
     const preferred = others
       .filter(([, other]) => takesPrecedence(other.versions, this.#own, written))
       .map(([id]) => id);
-    // A host that closes may be about to be rolled back, so it does not begin to migrate.
+    // A closing host may be about to be rolled back, so it must not take over as the runner and migrate states.
     if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
     this.#standsInFor = others
       .filter(([, other]) => takesPrecedence(this.#own, other.versions, written))
@@ -87,7 +91,9 @@ export class RunnerElection {
     this.#job.wake();
   }
 
-  /** Throws an OpError unless this replica is to run commands. Returns false if it must `catchUp` first. */
+  /**
+   * Throws an OpError unless this replica is the runner. Returns false if it must `catchUp` before it runs commands.
+   */
   check(): boolean {
     const leader = this.#replica.leader();
     if (leader === undefined) throw new OpError("DL_ERR_NOT_LEADER", "no leader is known");
@@ -98,14 +104,15 @@ export class RunnerElection {
       const what = `replica ${this.#preferred.join(" or ")} runs the commands while the versions of objects differ`;
       throw new OpError("DL_ERR_NOT_LEADER", what);
     }
-    // A clock that is ahead would advance the shard's time permanently.
+    // Do not run commands with an unverified clock: if it is ahead, it advances the shard's time permanently.
     if (!this.#replica.knowsTime())
       throw new OpError("DL_ERR_SHARD_NOT_READY", "this host waits for the time from the masters or from most voters");
     return term === this.#caughtUpTerm && !this.#canRaise();
   }
 
   get isRunner(): boolean {
-    // Followers ask after each entry with tasks, and an error costs more than applying that entry.
+    // Fast path for followers, which ask after each entry with tasks. The error that `check` throws would cost more
+    // than applying that entry.
     if (this.#standsInFor.length === 0 && this.#replica.leader()?.leaderId !== this.#replica.machine.replicaId)
       return false;
     try {
@@ -129,8 +136,9 @@ export class RunnerElection {
   }
 
   /**
-   * Call it when the host begins to close. The last old replica then lets the new version take over, once `effects`
-   * have ended. Undefined for any other replica. Never rejects.
+   * Must be called when the host begins to close. If this is the last replica with the old type versions, it withdraws
+   * its announcement once `effects` has resolved, so that the new version takes over. Returns undefined for any other
+   * replica. Never rejects.
    */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     this.#isClosing = true;
@@ -139,7 +147,8 @@ export class RunnerElection {
 
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
-    // The announcement of a replica that was replaced during the rollout stays as long as an old replica leads.
+    // Ignore removed replicas. The announcement of a replica that was replaced during the rollout stays for as long as
+    // an old replica leads.
     const others = [...announced.keys()].filter(
       (id) => id !== replicaId && !isInherited(id) && !this.#replica.wasRemoved(id),
     );
@@ -154,7 +163,7 @@ export class RunnerElection {
     try {
       await commit(this.#replica, versionsEntry(machine.replicaId, new Map()));
     } catch (error) {
-      // The leader drops the announcement by itself, later.
+      // The failure is harmless, because the leader later drops the announcement by itself.
       env.logger.debug({ shardId, error: errorText(error) }, "the versions of objects were not withdrawn");
     }
   }

@@ -8,7 +8,10 @@ import type { ErrorCode } from "../../../shared/errors.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { ReplicaPort } from "./replica-port.js";
 
-/** A task may block each host in turn, and the shard has no leader for most of that time. */
+/**
+ * How long the proposal is retried. A slow task may block each host in turn, and the shard has no leader for most of
+ * that time.
+ */
 const KEEP_MS = 60_000;
 const PAUSE_MS = 20;
 /**
@@ -37,7 +40,10 @@ export function proposeAcrossTerms(
 ): void {
   const { env } = replica;
   const endMs = env.now() + KEEP_MS;
-  /** An attempt that may have been applied. A later refusal, or a stale outcome, must not deny that. */
+  /**
+   * The result of an attempt that may have been applied. It is reported instead of a later refusal or stale outcome,
+   * which would wrongly suggest that nothing was applied.
+   */
   let uncertain: RequestResult | undefined;
   const onResult = (result: RequestResult): void => {
     const { error } = result;

@@ -1,9 +1,10 @@
 /**
- * Keeps the attempts that a host has requeued while their shard had no quorum, as when all hosts are stopped together.
- * The next start reports them. The file is only a hint: without it they count like those of a host that has died, and
- * an item changes nothing unless the shard still has exactly this attempt.
+ * Saves the effect attempts that a stopping host could not requeue in the log because their shard had no quorum, as
+ * when all hosts are stopped together. The next start reports them. The file is only a hint: without it the attempts
+ * count as failed, like those of a crashed host, and an item changes nothing unless the shard still has exactly this
+ * attempt.
  *
- *   file  JSON: an array of [shard, replica, task, number of the attempt, id of the effect]
+ * The file is JSON: an array of [shard, replica, task, number of the attempt, id of the effect].
  */
 import { join } from "node:path";
 import type { Logger } from "../../../shared/env/env.js";
@@ -44,7 +45,7 @@ export class UnsentRequeues {
     this.#items = this.#items.filter((item) => !sent.has(item));
   }
 
-  /** Never rejects. */
+  /** Writes the items to the file, for the next start. Never rejects. */
   async save(): Promise<void> {
     await this.#loaded;
     if (this.#items.length > 0) await this.#write().catch(this.#warn);
@@ -73,7 +74,7 @@ export class UnsentRequeues {
   };
 }
 
-/** Throws a SyntaxError unless the bytes are such a file. */
+/** Parses the file of unsent requeues. Throws a SyntaxError if it is invalid. */
 export function readRequeues(bytes: Uint8Array): readonly Requeue[] {
   const items: unknown = bytes.length > FILE_BYTES_MAX ? undefined : JSON.parse(Buffer.from(bytes).toString());
   if (Array.isArray(items) && items.every(isRequeue)) return items;

@@ -1,10 +1,13 @@
-/** Holds the calls that the gate tells to wait, within their time limits and a bound on their number. */
+/**
+ * Suspends calls that must wait for an event, such as the end of a split (gate.ts). It enforces their timeouts, and
+ * limits their number.
+ */
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
 
-/** Ends one wait, with an error if there is a code. */
+/** Ends one wait: it rejects with `code` if that is given, and resolves otherwise. */
 type End = (code?: ErrorCode) => void;
 
 export class Waits {

@@ -16,7 +16,7 @@ export class Warnings {
     this.#logger = logger;
   }
 
-  /** `topic` distinguishes the mistakes of one method. */
+  /** Logs a warning once per method and `topic`, which distinguishes the mistakes of one method. */
   once(method: string, topic: string, text: string): void {
     const id = `${topic} ${method}`;
     if (this.#given.has(id)) return;
@@ -49,7 +49,10 @@ export class RowWarnings {
     this.checksLateRows = checksLateRows;
   }
 
-  /** `conditions` are valid, and have selected the encoded `keys`. */
+  /**
+   * Warns about suspicious options of a `list` call. `conditions` are the validated options, and `keys` the encoded
+   * keys that they have selected.
+   */
   list(used: UsedCollection, conditions: Plain, keys: readonly string[], callee: Callee): void {
     const { after, before, prefix, reverse } = conditions;
     const warn = (text: string): void => this.#warn(used, `list: ${text}`, callee);
@@ -71,7 +74,10 @@ export class RowWarnings {
     }
   }
 
-  /** Call it before the row is set. `last` is the last key of the collection before this command. */
+  /**
+   * Warns if `set` inserts a row below the last key, where a running `follow` misses it. Must be called before the row
+   * is set. `last` is the collection's last key before this command.
+   */
   set(used: UsedCollection, key: unknown, last: number, callee: Callee): void {
     const { method, rows, name } = used;
     if (typeof key !== "number" || !Number.isInteger(key) || key < 1 || key > last) return;
@@ -80,7 +86,10 @@ export class RowWarnings {
     this.#warn(used, "set adds a row below the last key, which a running follow does not deliver: use append", callee);
   }
 
-  /** The stack is read only for a new warning, because a mistake may be in every call. */
+  /**
+   * Logs a warning once, with its call site. The stack is read only for a new warning, because a mistake may be in
+   * every call.
+   */
   #warn({ method, name }: UsedCollection, mistake: string, callee: Callee): void {
     const text = `${method.what}: ${name}.${mistake}`;
     if (!this.#given.isNew(text)) return;
@@ -90,7 +99,10 @@ export class RowWarnings {
   }
 }
 
-/** False if the collection has only keys of the other type, or if a bound is the text of one of its numbers. */
+/**
+ * False if a bound of `list` seems to have the wrong type: the collection has only number keys and the bound is a
+ * string, or the reverse, or the bound is a string of digits and the listed keys include numbers.
+ */
 function fitsKeys({ rows, name }: UsedCollection, bound: unknown, keys: readonly string[], isBound: boolean): boolean {
   const { size, last } = rows.head(name);
   if (size === 0) return true;

@@ -10,7 +10,10 @@
 import { Worker } from "node:worker_threads";
 import { checkInterrupts } from "../../../shared/patches/interrupt.js";
 
-/** Positions in the shared memory, as int32. The names follow: each a byte for its length, then UTF-8. */
+/**
+ * The indexes of the int32 fields in the shared memory. From the byte offset `NamesAt` on follow the method names: each
+ * a byte for its length, then UTF-8.
+ */
 export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
 export const FIELDS = Shared.NamesAt / 4;
 /** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
@@ -21,7 +24,7 @@ const NAME_BYTES_MAX = 255;
 export interface WatchdogData {
   readonly memory: SharedArrayBuffer;
   readonly limitMs: number;
-  /** Descriptor of the marker. */
+  /** The file descriptor of the crash marker (crash-marker.ts). */
   readonly fd: number;
   /** Whether the thread may use the inspector. */
   readonly mayInterrupt: boolean;
@@ -32,10 +35,10 @@ export class Watchdog {
   readonly #limitMs: number;
   readonly #memory = new SharedArrayBuffer(MEMORY_BYTES);
   readonly #fields = new Int32Array(this.#memory, 0, FIELDS);
-  /** Position of each command's name. */
+  /** The offset of each method's name in the shared memory. */
   readonly #names = new Map<string, number>();
   #end: number = Shared.NamesAt;
-  /** Name of the last task of this turn of the event loop, or 0. */
+  /** The offset of the name of the last task that ran in this iteration of the event loop, or 0. */
   #lastTask = 0;
   #worker: Worker | undefined;
 
@@ -50,7 +53,8 @@ export class Watchdog {
     this.#fields[Shared.IsTask] = isTask ? 1 : 0;
     Atomics.store(this.#fields, Shared.Running, name);
     if (!isTask) return;
-    // A task may start a chain of promises that never ends, so the watch continues until the event loop has turned.
+    // A task may start a chain of promises that never ends, so keep watching until the next iteration of the event
+    // loop.
     if (this.#lastTask === 0) setImmediate(this.#afterTurn);
     this.#lastTask = name;
   }
@@ -95,8 +99,9 @@ export class Watchdog {
   }
 
   /**
-   * A thread runs the preloads in NODE_OPTIONS again, and one that listens on a port would fail and crash the process.
-   * So the thread gets them only if it cannot start without, because they may also be what finds its file.
+   * Starts the watchdog thread. A thread runs the preloads in NODE_OPTIONS again, and a preload that listens on a port
+   * would fail and crash the process. So the thread starts without them, and gets them only if that fails: they may be
+   * needed to resolve its file.
    */
   #start(mayInterrupt: boolean, hasPreloads = false): Worker {
     const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };

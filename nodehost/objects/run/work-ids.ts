@@ -14,22 +14,23 @@ export class WorkIds {
   readonly #task: Task | undefined;
   readonly #random: Pick<Random, "uuid">;
   /**
-   * Ordinals are counted per name, so a run that creates one more timer than before does not change any effect's id.
+   * Counts the generated ids per name, so that a run that creates one more timer than before does not change any
+   * effect's id.
    */
   #ordinals: Map<string, number> | undefined;
 
-  /** For one run of this task, or of a call. */
+  /** Creates the id generator for one run of `task`, or of a call if `task` is undefined. */
   constructor(task: Task | undefined, random: Pick<Random, "uuid">) {
     this.#task = task;
     this.#random = random;
   }
 
-  /** `name` distinguishes the work from the other work of this run, such as `["start", "charge"]`. */
+  /** Returns the next id. `name` says what the id is for, such as `["start", "charge"]`. */
   next(...name: readonly string[]): string {
     const task = this.#task;
     const seed = task?.provenance && (task.kind === TaskKind.Result ? task.label : task.provenance.seed);
     if (task === undefined || !seed) return this.#random.uuid();
-    // A reply has the seed of its ask, and `done` has the same seed as `failed`.
+    // The seed alone is not unique: a reply has the seed of its ask, and `done` has the same seed as `failed`.
     const input = JSON.stringify([seed, task.kind, task.type, task.key, task.name, ...name]);
     this.#ordinals ??= new Map();
     const ordinal = this.#ordinals.get(input) ?? 0;
@@ -38,7 +39,7 @@ export class WorkIds {
   }
 }
 
-/** It has the form of version 4, like the random ones, because some providers check that. */
+/** Formats a hash as a version 4 UUID, like the random ids, because some external services check that format. */
 function uuidOf(hex: string): string {
   const variant = "89ab".charAt(Number.parseInt(hex.charAt(16), 16) % 4);
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20, 32)}`;

@@ -1,9 +1,10 @@
 /**
- * The answers of recent commands, so that a repeated call gets its first answer. Part of a shard's replicated state.
+ * The answers of recent commands, so that a retried call gets its first answer. Part of a shard's replicated state.
  *
- * Invariants: an answer is kept until its client has confirmed it or its latest time has passed. After that the call is
- * refused, so no attempt, however late, runs a command a second time. An answer that is bound to a caller is found only
- * by that caller. Answers of feature level 2 are unbound, and every caller finds them until they expire.
+ * Invariants: an answer is kept until its client has confirmed it or the call's deadline (`latestMs`) has passed. After
+ * that the call is refused, so no retry, however late, runs a command a second time. A "bound" answer is stored under
+ * the name of its caller, and only that caller finds it. Answers that were stored at feature level 2 are unbound, and
+ * every caller finds them until they expire.
  */
 
 import { crc32 as zlibCrc32 } from "node:zlib";
@@ -18,31 +19,34 @@ import { isSafeUint } from "../../../shared/types/ids.js";
 import type { AnsweredCall } from "./outcome.js";
 import { answerOfCall, type Binding, resultOf } from "./outcome.js";
 
-/** Answers whose time has passed are removed at these intervals of the shard's time. */
+/** The interval at which expired answers are removed, measured on the shard's replicated clock. */
 export const SWEEP_MS = 10_000;
 /** Memory of a stored answer besides its value. */
 const ANSWER_BYTES = 200;
 /**
- * A call whose latest time is further ahead than this counts as keyed. Clients that confirm their answers choose at
- * most 270 s; an Idempotency-Key needs 300 s.
+ * A call whose deadline (`latestMs`) is further ahead than this is treated as having an idempotency key. Clients that
+ * confirm their answers choose at most 270 s; an Idempotency-Key needs 300 s.
  */
 const KEYED_MS = 285_000;
-/** A fingerprint has 30 bits, because V8 stores such a number without an allocation. */
+/** Truncates a call's fingerprint to 30 bits, because V8 stores such a number without an allocation. */
 const FINGERPRINT_MASK = 2 ** 30 - 1;
 /**
- * Once the budget is used up, a client or object that holds more than `SHARE` of it is refused. Later, so is a caller
- * with more than `CALLER_SHARE`.
+ * Once stored answers exceed their memory budget, calls are refused for a client or object that uses more than `SHARE`
+ * of the budget. Above 1.5 times the budget, so are those of a caller that uses more than `CALLER_SHARE`.
  */
 const SHARE = 1 / 64;
 const CALLER_SHARE = 1 / 8;
 
 interface Client {
   confirmed: number;
-  /** Highest `latestMs` of this client's calls. Until that time `confirmed` is needed to refuse late attempts. */
+  /** The latest deadline of this client's calls. Until that time, `confirmed` is needed to refuse late retries. */
   latestMs: number;
-  /** Sorted by call number. Most calls arrive in this order, which makes an array cheaper than a map. */
+  /** The stored answers, sorted by call number. Most calls arrive in this order, so an array is cheaper than a map. */
   answers: AnsweredCall[];
-  /** Type and key of the object whose budget pays for keyed answers; "" if the client's own budget pays. */
+  /**
+   * For an idempotency key, the type and key of the object to which the memory of its answer is charged. "" for an
+   * ordinary client, which is charged itself.
+   */
   readonly object: string;
   bytes: number;
 }
@@ -75,16 +79,16 @@ class Account {
   }
 }
 
-/** A client at one moment, for a snapshot. */
+/** A copy of one client's stored answers, for a snapshot. */
 export interface ClientView extends Omit<Client, "answers" | "bytes"> {
   readonly name: string;
-  /** Undefined if its answers are unbound. */
+  /** The caller to which the answers belong. Undefined for answers of feature level 2, which every caller can find. */
   readonly caller: string | undefined;
   readonly answers: readonly AnsweredCall[];
 }
 
 export class Answers {
-  /** By caller; `undefined` has the unbound answers. */
+  /** The accounts by caller. The key `undefined` has the answers that are not bound to a caller. */
   readonly #accounts = new Map<string | undefined, Account>();
   #timeMs = 0;
   #bytes = 0;
@@ -111,7 +115,7 @@ export class Answers {
     return this.#clients;
   }
 
-  /** The first answer of the call; "late" if it must not run any more; undefined if it has not run. */
+  /** Returns the stored answer of the call, "late" if the call must not run anymore, or undefined if it has not run. */
   find(id: Omit<CallId, "confirmed">, caller?: string): AnsweredCall | "late" | undefined {
     if (id.latestMs < this.#timeMs) return "late";
     const bound = caller === undefined ? undefined : this.#accounts.get(caller)?.find(id);
@@ -119,8 +123,8 @@ export class Answers {
   }
 
   /**
-   * Says why there is no capacity for another answer of this call. Above the budget, the largest users are refused
-   * first: one object or client, then its caller, and everybody only at twice the budget.
+   * Returns the reason why this call's answer cannot be stored, or undefined if it can. Above the memory budget, the
+   * largest users are refused first: one object or client, then its caller, and everybody only at twice the budget.
    */
   shortage(
     { type, key }: Pick<ObjectCall, "type" | "key">,
@@ -166,7 +170,7 @@ export class Answers {
     }
   }
 
-  /** `type` and `key` name the object that answered. */
+  /** Stores an answer, and drops those that the call confirms. `type` and `key` name the object that answered. */
   store(call: AnsweredCall, { type, key }: Pick<ObjectCall, "type" | "key">): void {
     const account = this.#account(call.caller);
     let client = account.clients.get(call.client);
@@ -220,7 +224,7 @@ export class Answers {
     );
   }
 
-  /** Adds one client of a snapshot of this version. */
+  /** Reads one client and its answers from a snapshot with the given format version. */
   restore(r: ValueReader, version: number): void {
     const name = r.text();
     const caller = version > 1 && r.u8() === 1 ? r.text() : undefined;
@@ -245,10 +249,11 @@ export function bindingOf(call: ObjectCall, id: CallId, nowMs: number): Binding 
 }
 
 /**
- * Detects different calls that share an id by mistake. It need not resist an attacker, who could only mislead itself.
+ * Returns a checksum of a call's target and arguments, to detect different calls that share an id by mistake. It need
+ * not resist an attacker, who could only mislead itself.
  */
 export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
-  // For short inputs, joining the texts and calling zlib would cost more than the checksum itself.
+  // For short inputs, joining the strings and calling zlib would cost more than the checksum itself.
   const ofNames = crc32OfWords([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);
   return (args.length <= SHORT_CRC_BYTES ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
 }
@@ -257,7 +262,7 @@ function sizeOf({ value }: AnsweredCall): number {
   return value.length + ANSWER_BYTES;
 }
 
-/** Index of the first answer whose number is not lower. */
+/** Returns the index of the first answer whose call number is at least `number`, by binary search. */
 function placeOf(number: number, answers: readonly AnsweredCall[]): number {
   let high = answers.length;
   if ((answers[high - 1]?.number ?? 0) < number) return high;
@@ -289,11 +294,12 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
 }
 
 /**
- * Reads the start of what `writeClient` writes from version 2 on. Returns the key of the only object that the client
- * has called, or undefined if that is not known.
+ * Returns the key of the only object that a client has called, or undefined if that is not known. Reads the start of
+ * what `writeClient` writes from snapshot version 2 on.
  *
- * The first call of a client whose clock is ahead looks like one with an idempotency key. Its later calls go to any
- * object, so the stored name counts only if there is no trace of a second call.
+ * An object is stored only for calls with an idempotency key. But the first call of an ordinary client whose clock is
+ * ahead looks the same, and its later calls go to any object. So the stored object counts only if there is no trace of
+ * a second call.
  */
 export function readCalledKey(r: ValueReader): string | undefined {
   r.text();

@@ -22,14 +22,19 @@ import { isOfEffect, TaskKind } from "./task.js";
 import type { TaskChange } from "./task-changes.js";
 import type { Task } from "./task-store.js";
 
-/** This number decides what an entry does, so it must not change. */
+/** The most timers that are released in one step. All replicas must apply an entry alike, so this must never change. */
 const RELEASED_TIMERS = 2048;
 
 /** How one outcome of an import is applied. */
 export interface ImportRule {
-  /** The object keeps its incarnation, and with it its effects and the replies that it awaits. */
+  /**
+   * If true, the object keeps its incarnation (stored-object.ts), and with it its effects and the replies it awaits.
+   */
   readonly keepsWork?: boolean;
-  /** If set, the outcome's timers, alarm and expiry are held, and this many pages of timers follow. */
+  /**
+   * If set, the object's timers, alarm and expiry do not fire until they are released, and this many further pages of
+   * timers follow.
+   */
   readonly missingPages?: number | undefined;
   /**
    * If set, the import is applied only if the object still has this many timers (`countTimers`). The revision is not
@@ -62,7 +67,10 @@ export function progressEntry(id: string, progress: string): Uint8Array {
   return beginEntry(EntryKind.ImportProgress).text(id).text(progress).finish();
 }
 
-/** Returns a `RecordResult` for each rule. `perform` applies one outcome, and `applyAll` reads all of them. */
+/**
+ * Applies an import entry, and returns a `RecordResult` for each imported object. `perform` applies one outcome, and
+ * `applyAll` iterates over all outcomes of the entry.
+ */
 export function applyImport(
   state: () => TaskState,
   r: ValueReader,
@@ -77,7 +85,8 @@ export function applyImport(
     const write = (changed: AppliedOutcome): boolean => perform(changed, reader, end);
     const rule = rules[results.length];
     if (rule === undefined) {
-      // Only now is the answer known, because a command may have overtaken the page.
+      // This last outcome carries the import call itself, whose stored answer is the list of results. The results are
+      // known only now, because a command may have changed an object since the entry was proposed.
       const value = latin1Of(encodeValue(Uint8Array.from(results), "import"));
       return write({ ...outcome, calls: outcome.calls.map((call) => ({ ...call, value })) });
     }
@@ -110,7 +119,7 @@ function importOne(
   const dropsWork = effects.length > 0 || (!keepsWork && countAwaitedReplies(state, outcome) > 0);
   if (!(keepsWork ? update(state, outcome, write) : write(outcome))) return RecordResult.Skipped;
   for (const effect of effects.sort((a, b) => a.id - b.id)) givenUp.add(effect, failure);
-  // An object that another import holds stays held when it is corrected.
+  // If an earlier import has suspended the object's timers, they stay suspended when this import corrects the object.
   if (missingPages !== undefined || held !== undefined) {
     hold(state, outcome, tasks.alarmOf(outcome.type, outcome.key)?.id ?? 0, missingPages ?? 0);
   }
@@ -139,7 +148,7 @@ function update(state: TaskState, outcome: AppliedOutcome, write: (outcome: Appl
   for (const label of data.timers.labelsOf(incarnation))
     if (!changes.has(label)) data.timers.delete(incarnation, label);
   for (const task of due.sort((a, b) => a.id - b.id)) {
-    // The change log has recorded that the object lost all its timers.
+    // The change log has just recorded that the object lost all its timers, so record the kept timers again.
     if (unchanged.has(task)) changeLog?.addTask(task);
     else tasks.remove(task.id);
   }
@@ -157,8 +166,10 @@ function hold(state: TaskState, outcome: AppliedOutcome, alarmId: number, missin
 }
 
 /**
- * Releases the held work of the first objects in the entry. An object is released in one step, so that its work runs in
- * time order. Only an object with very many timers needs several entries, which release the earliest timers first.
+ * Applies a release entry, which lets the timers, alarms and expiries run that an import has suspended. It stops after
+ * about `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry. An object is released in one
+ * step, so that its tasks run in time order. Only an object with very many timers needs several entries, which release
+ * the earliest timers first.
  */
 export function applyRelease(state: TaskState, r: ValueReader): void {
   const { data, tasks, listener } = state;
@@ -172,7 +183,7 @@ export function applyRelease(state: TaskState, r: ValueReader): void {
     total += times.length;
     if (times.length === RELEASED_TIMERS) return;
     data.imports.deleteHeld(object);
-    // The scheduler has discarded the held task, so the alarm becomes a new one.
+    // The task scheduler dropped the alarm from its queue while it was suspended, so set it again as a new task.
     const alarm = tasks.alarmOf(object.type, object.key);
     if (alarm?.id === held.alarmId) tasks.setAlarm(object.type, object.key, alarm.dueMs, alarm.provenance);
   }
@@ -186,7 +197,7 @@ export function countTimers(state: Readable, object: ObjectName): number {
   return alarms + tasks.ownedBy(incarnation).filter(isTimer).length + data.timers.labelsOf(incarnation).length;
 }
 
-/** The number of an object's asks whose replies have not run, whether or not they have arrived. */
+/** Counts the replies to an object's `ask` messages that have not run yet, whether or not they have arrived. */
 export function countAwaitedReplies(state: Readable, object: ObjectName): number {
   const incarnation = incarnationOf(state, object);
   const arrived = state.tasks.ownedBy(incarnation).filter(({ kind }) => kind === TaskKind.Reply);

@@ -32,7 +32,7 @@ import {
 import type { AttemptBatch, Claim, Report, Stall, TaskChange } from "./task-changes.js";
 import { bytesOf, type TaskResult, type TaskStore } from "./task-store.js";
 
-/** These numbers decide what an entry does, so they must not change. */
+/** Limits the timers that one entry fires. All replicas must apply an entry alike, so these must never change. */
 export const FIRED = { timers: 512, bytes: 1024 * 1024 };
 
 const DROPPED_ASK: Completion = { kind: CompletionKind.Refused, code: DROPPED, value: encodeValue({}, "data") };
@@ -41,14 +41,17 @@ const CANCELED_EFFECT = unknownOutcome(CANCELED, "a command has canceled the eff
 
 type Named = Pick<Message, "type" | "key">;
 
-/** The parts of a machine that hold its tasks. */
+/** The parts of the state machine that are needed to apply changes to tasks. */
 export interface TaskState {
   readonly data: ShardData;
   readonly tasks: TaskStore;
   readonly outbox: Outbox;
   readonly givenUp: GivenUpEffects;
   readonly changeLog?: ChangeLog | undefined;
-  /** From feature level 8 on, so that an import can tell which objects await a reply. */
+  /**
+   * Whether unanswered asks are counted, so that an import can tell which objects await a reply. True from feature
+   * level 8 on.
+   */
   readonly countsAsks: boolean;
   /** The committed time of the shard. */
   readonly timeMs: number;
@@ -62,8 +65,8 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
 }
 
 /**
- * The provenance for work that was stored without one. It counts as the version that its object had at the upgrade. Old
- * messages get no seed.
+ * Derives the provenance (type version and id seed, see provenance.ts) for a task that was stored without one. The task
+ * is assumed to have the version that its object had at the upgrade to feature level 4. Old messages get no seed.
  */
 export function oldProvenanceOf(
   task: NewTask,
@@ -76,7 +79,10 @@ export function oldProvenanceOf(
   return { version, seed: task.kind === TaskKind.Alarm ? seedOfOldTimer(ALARM, dueMs) : "" };
 }
 
-/** True if the object of this outcome must have an incarnation, to which its tasks can belong. */
+/**
+ * True if an outcome creates a timer or an effect, or sends an ask. These belong to an incarnation (stored-object.ts),
+ * so the object must then have one.
+ */
 export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
 }
@@ -110,7 +116,7 @@ function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: 
   }
 }
 
-/** Puts a message into the outbox. An ask gets the incarnation that its sender has now. */
+/** Puts a message into the outbox. An ask records its sender's current incarnation, to which the reply is addressed. */
 export function send(parts: TaskState, envelope: Envelope): void {
   const withProvenance =
     envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
@@ -139,7 +145,7 @@ export function fire(parts: TaskState, timeMs: number): void {
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
       parts.tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
-    // The label must not count, or entries in existing logs would fire fewer timers.
+    // Leave the label out of the size, or replaying existing logs would fire fewer timers than before.
     bytes += bytesOf({ key, args });
     if (bytes >= FIRED.bytes) return;
   }
@@ -171,7 +177,10 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
   return missed;
 }
 
-/** Every claim and report may be repeated, or come from a replica that has lost its attempt. */
+/**
+ * Applies the effect attempts that a replica has claimed or reports as ended. Any claim or report may be a duplicate,
+ * or come from a replica that no longer owns the attempt.
+ */
 export function applyAttemptBatch(parts: TaskState, { replicaId, claims, reports, stall }: AttemptBatch): void {
   if (stall !== undefined) parts.listener?.onStall(stall);
   for (const report of reports) applyReport(parts, report);
@@ -183,7 +192,7 @@ function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner
   if (task?.kind !== TaskKind.Effect) return;
   if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
   else if (attempt === task.attempts + 1 && task.runner === 0) {
-    // An effect that was stopped, and runs with corrected code, is not stopped any more.
+    // A stopped effect has the due time `NEVER_MS`. It is claimed again once its code is corrected, so reset that time.
     tasks.replace(task, { attempts: attempt, runner, dueMs: Math.min(task.dueMs, timeMs) });
   }
 }

@@ -29,20 +29,20 @@ import type { Task } from "./task-store.js";
 
 export const CHANGES = "changes";
 
-/** These numbers decide what an entry does, so they must not change. */
+/** Segment size and trimming limits. All replicas must apply an entry alike, so these must never change. */
 const SEGMENT = { bytesMax: 4096, shareOfBound: 1 / 16, trimmedAtOnce: 2048 };
 const ITEM_KEYS_MAX = 64;
 
-/** These numbers are stored. */
+/** The kinds of items in the change log. These numbers are stored, so they must not change. */
 export const ItemKind = {
   Checksum: 0,
   /** The object was written or removed. */
   State: 1,
-  /** The object has lost its timers, and the collections that `keys` names. */
+  /** The object's timers were removed, as were the collections that `keys` names. */
   Reset: 2,
-  /** The collection `name` has lost its rows. */
+  /** All rows of the collection `name` were removed. */
   Cleared: 3,
-  /** An import has replaced the rows of the collection with staged ones, which are too many to name. */
+  /** An import has replaced the collection's rows with rows that it uploaded ahead, which are too many to list. */
   Staged: 4,
   /** These rows of the collection were set or deleted. */
   Rows: 5,
@@ -66,7 +66,7 @@ export interface ChangeLogHead {
   readonly id: number;
   readonly bornIndex: number;
   readonly bytesMax: number;
-  /** The log has every change from this offset and this time on. */
+  /** The log is complete from the byte offset `start` and the time `sinceMs` on. Older changes may be trimmed. */
   readonly start: number;
   readonly sinceMs: number;
   readonly tailStart: number;
@@ -76,7 +76,7 @@ export interface ChangeLogHead {
 
 export class ChangeLog {
   readonly id: number;
-  /** The keys of all its segments begin with this. */
+  /** The common prefix of the row keys of this log's segments. */
   readonly keyStart: string;
   bytesMax: number;
   start: number;
@@ -87,7 +87,7 @@ export class ChangeLog {
   readonly #time: () => number;
   readonly #tail = new ValueWriter();
   #tailStart: number;
-  /** The entry that is being applied has added an item. */
+  /** True once the Raft entry that is being applied has added an item. */
   #isInEntry = false;
 
   /** `time` is the committed time of the shard. */
@@ -148,7 +148,7 @@ export class ChangeLog {
     else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ItemKind.Timers, task);
   }
 
-  /** Call it after each entry. */
+  /** Must be called after each applied Raft entry. Adds the entry to the checksum if it has logged a change. */
   endEntry(entry: Uint8Array): void {
     if (this.#isInEntry) this.checksum = crc32(entry, this.checksum);
     this.#isInEntry = false;
@@ -159,11 +159,14 @@ export class ChangeLog {
     this.#trim();
   }
 
-  /** The checksum that the log had when it ended at this offset, which must not be trimmed. Undefined if it never did. */
+  /**
+   * Returns the checksum that the log had when it ended at `offset`, or undefined if it never ended there. The offset
+   * must not have been trimmed.
+   */
   checksumAt(offset: number): number | undefined {
     if (offset >= this.end) return offset === this.end ? this.checksum : undefined;
     const { r, start } = this.#segmentAt(offset);
-    // In another history the offset may lie within an item.
+    // An offset from a diverged history may point into the middle of an item, so walk from the start of the segment.
     while (start + r.offset < offset) readItem(r, start);
     return start + r.offset === offset && r.u8() === ItemKind.Checksum ? readChecksum(r) : undefined;
   }
@@ -188,7 +191,7 @@ export class ChangeLog {
     return { r: new ValueReader(bytes), start: decodeNumber(key, this.keyStart.length) - bytes.length };
   }
 
-  /** Adds at least one item. */
+  /** Adds as many items as the keys need, and one item even if there are no keys. */
   #addKeys(kind: number, object: ObjectName, name: string, given: readonly string[]): void {
     const keys = given.length > 1 ? [...new Set(given)] : given;
     for (let at = 0; at === 0 || at < keys.length; at += ITEM_KEYS_MAX) {
@@ -235,7 +238,7 @@ function readChecksum(r: ValueReader): number {
   return (r.u8() | (r.u8() << 8) | (r.u8() << 16) | (r.u8() << 24)) >>> 0;
 }
 
-/** Undefined for a checksum. `start` is the offset of what `r` reads. */
+/** Reads one item, or skips a checksum and returns undefined. `start` is the log offset at which `r`'s input begins. */
 function readItem(r: ValueReader, start: number): ChangeItem | undefined {
   const kind = r.u8();
   if (kind === ItemKind.Checksum) return void readChecksum(r);

@@ -30,7 +30,7 @@ export interface CollectionChange {
   readonly name: string;
   readonly isCleared: boolean;
   readonly last: number;
-  /** Rows that an import has sent ahead. They replace those of the collection. */
+  /** Identifies rows that an import has uploaded in earlier entries. They replace the rows of the collection. */
   readonly staged: { readonly id: string; readonly parts: number } | undefined;
   readonly rows: readonly RowChange[];
 }
@@ -38,13 +38,15 @@ export interface CollectionChange {
 /** The indexes of one version of a type. */
 export interface Declaration {
   readonly version: number;
-  /** Sorted. */
+  /** The index names, sorted. */
   readonly names: readonly string[];
-  /** The version that each has of its own, or 0. Undefined if none has one, and below feature level 4. */
+  /**
+   * The explicit version of each index, or 0 if it has none. Undefined if no index has one, and below feature level 4.
+   */
   readonly versions?: readonly number[] | undefined;
 }
 
-/** A declaration with the checksums of the functions' texts. */
+/** An index declaration, with a checksum of the source code of each index function. */
 export interface Declare extends Declaration {
   readonly type: string;
   readonly checksums: readonly number[];
@@ -55,14 +57,14 @@ export const LEFT_OUT = "!";
 
 export interface IndexPage {
   readonly type: string;
-  /** The indexes that the values are for. */
+  /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
   readonly starts: readonly string[];
-  /** Absent if the page has objects that a fill has passed already. */
+  /** The key range by which this page advances the index build. Absent if the build has already passed its objects. */
   readonly step?: Pick<Fill, "from" | "next"> | undefined;
   readonly objects: readonly Omit<FilledObject, "error">[];
 }
 
-/** The values of one object, in the order of `names`. */
+/** The index values of one object, in the order of `names`. */
 export interface Indexed extends Declaration {
   readonly values: readonly string[];
 }
@@ -70,7 +72,10 @@ export interface Indexed extends Declaration {
 export interface DataChanges {
   /** The object was removed and made again, or replaced by an import. */
   readonly isReset: boolean;
-  /** A reset then removes only the collections. It is not encoded here, but in the rule of an import (apply-import.ts). */
+  /**
+   * If true, a reset removes only the collections, and keeps the object's tasks. This flag is not encoded here, but in
+   * the `ImportRule` (apply-import.ts).
+   */
   readonly keepsIncarnation?: boolean;
   readonly collections: readonly CollectionChange[];
   readonly indexed: Indexed | undefined;
@@ -79,7 +84,7 @@ export interface DataChanges {
 export interface FilledObject {
   readonly key: string;
   readonly revision: number;
-  /** Not empty if the values could not be calculated. */
+  /** The reason why the index values could not be calculated, or "" if they could. */
   readonly error: string;
   readonly values: readonly string[];
 }

@@ -1,10 +1,11 @@
 /**
  * The state machine of an object shard with its tables on disk. It applies the same entries and writes the same
- * snapshots as in memory. Answers, alarms and messages stay in memory, and a third table has a copy of them.
+ * snapshots as the in-memory state machine. Answers, alarms and messages stay in memory, and a third table mirrors
+ * them.
  *
- * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. A read that hits
- * damage fails only its own call. Once a change has hit damage, the state in memory is neither read nor written any
- * more.
+ * Invariants: each transaction stores the whole state at one log index, and later entries are replayed from the log. A
+ * read that hits corrupt data fails only its own call. Once a change has hit corrupt data, the state in memory is
+ * neither read nor written anymore.
  */
 
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
@@ -33,12 +34,13 @@ import { isRetired } from "./split.js";
 import { encodedObjectReader, hashOfObject, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored-object.js";
 
 /**
- * The values of `#fullness` at which the changes are committed, and at which applying entries waits for that commit.
+ * Thresholds for `#fullness`. At `writes` the changes are committed to disk. At `waits`, applying further entries waits
+ * for that commit.
  */
 const FULLNESS = { writes: 1, waits: 2 };
 /**
- * Each commit compares all tasks and answers with their mirror, so it is not worth committing until the changes reach
- * this fraction of their size.
+ * Each commit compares all tasks and stored answers with their copy on disk. So a commit is not worthwhile until the
+ * uncommitted changes reach this fraction of the size of those tasks and answers.
  */
 const WORK_SHARE = 1 / 2;
 
@@ -46,7 +48,7 @@ export interface DiskOptions extends MachineOptions {
   readonly directory: string;
   readonly cache: SlotCache;
   readonly inTurn?: RewriteQueue;
-  /** For a simulated disk. */
+  /** Replaces the function that opens LMDB, so that a simulation can supply its own disk. */
   readonly openLmdb?: OpenLmdb;
 }
 
@@ -65,18 +67,20 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #env: DiskHostEnv | undefined;
   #account = new ChangeBudget().open();
   #disk: DiskStore | undefined;
-  /** Undefined unless the state is complete. */
+  /**
+   * The on-disk copy of the in-memory parts of the state. Undefined while the state is incomplete, as during a restore.
+   */
   #mirror: DiskMirror | undefined;
   #durableIndex = 0;
   #writing: Promise<void> | undefined;
   /** True while the store has the tables of objects and rows. A retired shard discards them with its next write. */
   #hasTables = true;
-  /** Snapshots that are prepared and not saved yet. They read the file, so it must stay open. */
+  /** The number of snapshots that are prepared but not saved yet. They read the file, so it must stay open. */
   #openViews = 0;
   #report: ((error: OpError) => OpError) | undefined;
-  /** The last read that hit damage: what it found, and what it threw. */
+  /** The last read that hit corrupt data: the count of such reads, the error that was found, and the error thrown. */
   #damaged: { readonly reads: number; readonly found: OpError; readonly thrown: OpError } | undefined;
-  /** Set once a change has hit damage. */
+  /** The corruption error that interrupted a change. Once it is set, the state is unusable. */
   #broken: OpError | undefined;
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
@@ -152,7 +156,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     if (fullness < FULLNESS.writes) return results;
     if (this.#writing !== undefined && fullness < FULLNESS.waits) return results;
     const waits = this.#writing !== undefined;
-    // A full disk must not fail the machine: the host stops accepting proposals by itself.
+    // A full disk must not fail the state machine: the host stops accepting proposals by itself.
     const written = this.#write().catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
     if (waits) return written.then(() => results);
     // Ignore an error here: the next `sync` writes again, and reports it.
@@ -174,7 +178,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return Math.min(this.#account.weigh(changedBytes, changedPageBytes), changedBytes / leastBytes);
   }
 
-  /** Runs a change. If it hits damage, it is left half done, so the machine is marked as broken. */
+  /** Runs a change. If it hits corrupt data, it is left half done, so the state machine is marked as broken. */
   #change<T>(change: () => T): T {
     const before = this.#damaged;
     try {
@@ -273,7 +277,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#disk;
   }
 
-  /** Returns the write in flight, or begins one. */
+  /** Returns the write in flight, or starts a new write. */
   #write(): Promise<void> {
     this.#writing ??= this.#writeOnce().finally(() => {
       this.#writing = undefined;
@@ -301,9 +305,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   /**
-   * Reopens the file of a retired shard to shrink it. LMDB never shortens a file, but opening rewrites one that is
-   * mostly free. A retired shard reads nothing from its file, so it keeps running meanwhile. Its copy has only a few
-   * pages, and need not wait for the rewrites of other shards.
+   * Reopens the file of a retired shard (the parent of a finished split) to shrink it. LMDB never shortens a file, but
+   * opening a file that is mostly free rewrites it. A retired shard reads nothing from its file, so it keeps running
+   * meanwhile. The rewritten file has only a few pages, so the rewrite need not queue behind those of other shards.
    */
   async #replaceFile(old: DiskStore): Promise<void> {
     this.#mirror = undefined;
@@ -348,7 +352,7 @@ async function* whileWriting(source: SnapshotSource, disk: DiskStore, fullness: 
       writing = disk.write(false).then(() => {
         writing = undefined;
       });
-      // It is awaited later.
+      // Avoid an unhandled rejection. The promise is awaited later.
       writing.catch(() => {});
     }
     await writing;

@@ -1,6 +1,6 @@
 /**
- * Mirrors the parts of a machine that live in memory to a table on disk: the head, answers, tasks and sent
- * messages. Each is stored as its frame of a snapshot (snapshot.ts), and only those that have changed are written.
+ * Mirrors the in-memory parts of a state machine to a table on disk: the snapshot header, stored answers, tasks and
+ * sent messages. Each item is stored as its snapshot frame (snapshot.ts), and only items that have changed are written.
  */
 import { encodeNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
@@ -12,14 +12,14 @@ import { type SmallParts, versionOf, writeHead } from "./snapshot.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 
-/** In the order of a snapshot. */
+/** The table's prefixes, in the order in which their frames appear in a snapshot. */
 const PREFIXES = ["head", "clients", "tasks", "sent", "givenUp"];
 const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 
 export class DiskMirror {
   readonly #table: Table<string>;
   readonly #writer = new ValueWriter();
-  /** The parts as the table has them. */
+  /** The parts as they were last written to the table, or loaded from it. */
   #copied: SmallParts | undefined;
 
   constructor(table: Table<string>) {
@@ -36,7 +36,7 @@ export class DiskMirror {
     }
   }
 
-  /** Records that the machine has loaded these parts from the mirror. */
+  /** Records that the state machine has loaded these parts from the mirror, so that only later changes are written. */
   adopt(parts: SmallParts): void {
     this.#copied = parts;
   }

@@ -6,7 +6,10 @@ import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
 import { isDictionary, isIndex, type Plain, placeOf, type Tree } from "../../../shared/objects/value-kinds.js";
 
-/** An error of a call whose text may be shown to the caller, because the application did not write it. */
+/**
+ * An error about a misuse of the object API. Drumline wrote its message, not the application, so the message may be
+ * shown to the caller.
+ */
 export class Mistake extends TypeError {}
 
 export interface PartOwner {
@@ -25,8 +28,8 @@ export interface PartOwner {
 const LENGTH_MAX = LIMITS.objectStateBytesMax;
 
 /**
- * What printing a proxy shows. `util.inspect` reads the proxy's target without calling the handler, and calls the
- * target's custom function with the proxy. `console.dir` calls no such function, and prints the note.
+ * Properties that make a proxy printable. `util.inspect` reads the proxy's target without calling the handler, and
+ * calls the target's custom inspect function with the proxy. `console.dir` calls no such function, and prints the note.
  */
 const PRINTED = {
   note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },
@@ -48,7 +51,7 @@ export function shallowCopy(object: Plain): Plain {
 export class Part implements ProxyHandler<Tree> {
   readonly original: Tree;
   readonly proxy: Tree;
-  /** Made before the first change. Its untouched values are those of `original`. */
+  /** A shallow copy of `original`, made before the first change. Unchanged values are shared with `original`. */
   copy: Tree | undefined;
   /** Keys whose values the command has read, and so may have modified in place. */
   read: Set<string> | undefined;
@@ -57,7 +60,7 @@ export class Part implements ProxyHandler<Tree> {
   /** True if an array was given a property that is not an element, even if that was deleted again. */
   hasNamedProperty = false;
   readonly #owner: PartOwner;
-  /** Where the command first reached this part, for the path in error messages. */
+  /** The parent and key through which the command first reached this part, for the path in error messages. */
   readonly #parent: Part | undefined;
   readonly #key: string;
 
@@ -73,7 +76,7 @@ export class Part implements ProxyHandler<Tree> {
     return this.copy ?? this.original;
   }
 
-  /** The path of the part, or of one of its properties. */
+  /** Returns the path of this part within the state, or the path of one of its properties, for error messages. */
   placeOf(key: string | symbol | undefined): string {
     return `state${placeOf(this.#keysTo(key))}`;
   }
@@ -120,7 +123,7 @@ export class Part implements ProxyHandler<Tree> {
   }
 
   set(_: Tree, key: string | symbol, value: unknown, receiver: unknown): boolean {
-    // The receiver inherits from the part, or is a proxy of the application around it.
+    // The write targets another object: one that inherits from this proxy, or an application's proxy around it.
     if (receiver !== this.proxy) return Reflect.set(Object.create(null), key, value, receiver);
     return this.#assign(key, value);
   }
@@ -166,7 +169,7 @@ export class Part implements ProxyHandler<Tree> {
     return found;
   }
 
-  /** Accepts a definition that has the effect of an assignment. */
+  /** Accepts only a property definition that is equivalent to an assignment, and throws for any other. */
   defineProperty(_: Tree, key: string | symbol, property: PropertyDescriptor): boolean {
     const exists = Object.hasOwn(this.content, key);
     const { writable = exists, enumerable = exists, configurable = exists } = property;

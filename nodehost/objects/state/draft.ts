@@ -35,7 +35,7 @@ import { FIRST_LEVEL } from "./entry.js";
 export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;
 
-/** How far the elements of an array may have moved between two changes, to be found again. */
+/** The diff of an array searches this many elements ahead for a moved element, before it treats the element as new. */
 const WINDOW = 16;
 
 /** The copy that a command got of a Map, Set, Date or Uint8Array. */
@@ -45,7 +45,7 @@ interface Copy {
   readonly before: Uint8Array;
 }
 
-/** A Date inside the copy that a reader got for `parent[key]`, and its original time. */
+/** A Date inside the copy of `parent[key]` that read-only code received, and its original time, to detect a change. */
 interface ReadDate {
   readonly date: Date;
   readonly timeMs: number;
@@ -56,14 +56,14 @@ interface ReadDate {
 export class Draft implements PartOwner {
   /** All parts except the root that the command has accessed, keyed both by their originals and by their proxies. */
   #parts: Map<unknown, Part> | undefined;
-  /** By their originals. */
+  /** The copies of Maps, Sets, Dates and Uint8Arrays that the command has received, keyed by their originals. */
   #copies: Map<object, Copy> | undefined;
-  /** Used only by a read-only draft. */
+  /** The Dates that `checkDates` verifies. Used only by a read-only draft. */
   #dates: ReadDate[] | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
   readonly #root: Part;
-  /** The reason why nothing may be changed; undefined if it may. */
+  /** The error message for an attempt to change the draft. Undefined while the draft is writable. */
   #closed: string | undefined;
   #isRemoved = false;
 
@@ -77,24 +77,28 @@ export class Draft implements PartOwner {
     return this.#root.proxy;
   }
 
-  /** Later changes throw a TypeError. */
+  /** Ends the command's access. Later changes throw a TypeError. */
   close(): void {
     this.#closed ??= "the command has ended, so it cannot change the state";
   }
 
-  /** The command has removed its object. Later changes throw a TypeError, because they would be lost. */
+  /** Records that the command has removed its object. Later changes throw a TypeError, because they would be lost. */
   remove(): void {
     this.#isRemoved = true;
   }
 
-  /** The changes so far; undefined if there are none. `what` names the state in errors, `level` is its shard's. */
+  /**
+   * Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages, and
+   * `level` is the shard's feature level.
+   */
   changes(writer: ValueWriter, what = "state", level = FIRST_LEVEL): Uint8Array | undefined {
     writer.begin(what, { exact: isExactAt(level), strict: true, draft: this }, level);
     return this.#write(writer, this.#root) ? writer.take() : undefined;
   }
 
   /**
-   * Throws if a reader has changed a Date. No proxy guards its setters, because a proxy of a Date is not a valid Date.
+   * Throws if read-only code, such as a query, has changed a Date. No proxy guards a Date's setters, because a proxy of
+   * a Date is not a valid Date.
    */
   checkDates(): void {
     if (this.#dates === undefined) return;
@@ -163,7 +167,7 @@ export class Draft implements PartOwner {
     return false;
   }
 
-  /** True if both are the same part of the state, apart from changes within it. */
+  /** True if `value` is `original` or its proxy, regardless of changes made inside it. */
   #same(value: unknown, original: unknown): boolean {
     if (Object.is(value, original)) return true;
     const part = typeof value === "object" ? this.#parts?.get(value) : undefined;
@@ -193,7 +197,10 @@ export class Draft implements PartOwner {
     return true;
   }
 
-  /** A key that was deleted and set again is deleted and added, which makes it the last one. */
+  /**
+   * Writes the changes of a plain object. A key that was deleted and set again is written as a deletion and an
+   * addition, which moves it to the end of the key order.
+   */
   #writeObject(writer: ValueWriter, original: Plain, copy: Plain, deleted: ReadonlySet<unknown> | undefined): void {
     const keys = Object.keys(original);
     let kept = 0;
@@ -217,7 +224,7 @@ export class Draft implements PartOwner {
     }
   }
 
-  /** Writes the changes within one value, which stays where it is. */
+  /** Writes the changes made inside a nested value that was not itself replaced. */
   #into(writer: ValueWriter, position: number, original: unknown): void {
     if (typeof original !== "object" || original === null) return;
     const start = writer.length;
@@ -259,8 +266,8 @@ export class Draft implements PartOwner {
   }
 
   /**
-   * For each element of the new array its index in the old one; -1 if it is new, or has moved far. The indexes rise, so
-   * a state never grows by more than the size of its changes.
+   * Returns, for each element of the new array, its index in the old array, or -1 if it is new or has moved far. The
+   * indexes strictly increase, so a state never grows by more than the size of its changes.
    */
   #sources(original: readonly unknown[], copy: readonly unknown[]): number[] {
     const moved = original.length - copy.length;
@@ -280,7 +287,7 @@ export class Draft implements PartOwner {
     return sources;
   }
 
-  /** A hole is not the same as undefined. */
+  /** Compares an element of the new array with one of the old array. A hole differs from `undefined`. */
   #sameElement(copy: readonly unknown[], index: number, original: readonly unknown[], source: number): boolean {
     const value = copy[index];
     return this.#same(value, original[source]) && (value !== undefined || index in copy === source in original);

@@ -10,25 +10,25 @@ import { LIMITS } from "../../../shared/limits.js";
  * small users are refused last.
  */
 const LARGE_BYTES = 1024 * 1024;
-/** Above 1.5 times the budget, an effect name that uses more than this fraction of it is refused. */
+/** Above 1.5 times the budget, an effect name that uses more than this fraction of the budget is refused. */
 const EFFECT_SHARE = 1 / 4;
-/** No further attempt begins for an object or an effect with more results than this. */
+/** No further attempt starts for an object, or an effect name, whose unprocessed results exceed these sizes. */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
 const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 /** Tasks get higher limits than callers, so that a `done` can still start the next effect while callers are refused. */
 const TASK_FACTOR = 1.25;
 
-/** The limits for one command. */
+/** The limits that decide whether one command may start effects. */
 export interface EffectLimits {
   /** The budget of the shard. */
   readonly bytesMax: number;
-  /** Effects that earlier commands have started, and that are not applied yet. */
+  /** The size of the effects that earlier commands have started in outcomes that are not applied yet. */
   readonly proposedBytes: number;
   readonly isTask: boolean;
 }
 
 export class EffectBudget {
-  /** By the incarnation of an object, and by type and name of an effect. */
+  /** Memory use per object, keyed by its incarnation, and per effect name, keyed by object type and name. */
   readonly #used = new Map<number | string, { bytes: number; resultBytes: number }>();
   #bytes = 0;
 
@@ -36,7 +36,7 @@ export class EffectBudget {
     return this.#bytes;
   }
 
-  /** Number of the objects and of the names that have effects. */
+  /** The number of objects plus the number of effect names that have unfinished effects. */
   get users(): number {
     return this.#used.size;
   }
@@ -45,7 +45,7 @@ export class EffectBudget {
     return (this.#used.get(effect)?.bytes ?? 0) > LARGE_BYTES;
   }
 
-  /** Negative sizes give memory back. */
+  /** Charges memory to an object and an effect name. Negative sizes release memory. */
   charge(incarnation: number, effect: string, bytes: number, resultBytes: number): void {
     this.#bytes += bytes;
     this.#add(incarnation, bytes, resultBytes);

@@ -1,8 +1,9 @@
 /**
- * Prefetches the records that log entries will touch, before a machine on disk applies them. Some keys are known only
- * from other records, as a row's key is from its object. Those are fetched in a second round.
+ * Prefetches the records that log entries will touch, before an on-disk state machine applies the entries. Some keys
+ * are known only from other records: a row's key, for example, comes from its object. Those are fetched in a second
+ * pass.
  *
- * Invariant: this changes no state. A key that it misses, or fetches in vain, only costs time.
+ * Invariant: prefetching changes no state. A key that it misses, or fetches needlessly, only costs time.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
@@ -19,7 +20,9 @@ import { readTimer, TIMERS } from "./timer-rows.js";
 
 type Data = Pick<ShardData, "tables" | "indexesOf">;
 
-/** Returns undefined if all records are in memory. Fails if it hits damage. */
+/**
+ * Starts loading the records that these entries need. Returns undefined if all are in memory. Fails on corrupt data.
+ */
 export function prefetchEntries(data: Data, entries: readonly SmEntry[]): Promise<void> | undefined {
   const prefetch = new EntryPrefetch(data);
   for (const { cmd } of entries) {
@@ -35,7 +38,7 @@ export function prefetchEntries(data: Data, entries: readonly SmEntry[]): Promis
 class EntryPrefetch {
   readonly #data: Data;
   readonly #waits = new Set<Promise<void> | undefined>();
-  /** Steps that need the records of the current round, and so run after it. */
+  /** Steps that run after the current prefetches have finished, because they need the prefetched records. */
   readonly #later: (() => void)[] = [];
 
   constructor(data: Data) {
@@ -50,7 +53,8 @@ class EntryPrefetch {
       const { type, objects } = readIndexPage(r);
       for (const { key } of objects) this.#object({ type, key });
     } else if (kind === EntryKind.Messages || kind === EntryKind.Envelopes) {
-      // Skips the sending shard. The runner reads the targets as soon as the entry is applied.
+      // Skip the id of the sending shard. Prefetch the target objects, which the runner reads as soon as the entry is
+      // applied.
       r.varint();
       for (const message of r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope)) this.#object(message);
     }
@@ -78,7 +82,9 @@ class EntryPrefetch {
     for (let left = entry.count; left > 0; left--) entry.next(add);
   }
 
-  /** shard-data.ts has the layout of these keys. */
+  /**
+   * Prefetches the rows, index entries and timers that an outcome changes. shard-data.ts has the layout of their keys.
+   */
   #rowsOf({ type, key, data, taskChanges = [] }: AppliedOutcome): void {
     const { collections = [], entries = [], incarnation = 0 } = this.#data.tables.objects.get(type, key)?.refs ?? {};
     for (const { name, rows } of data?.collections ?? []) {

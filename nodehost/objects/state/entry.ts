@@ -97,25 +97,25 @@ export const FIRST_LEVEL: number = FEATURES.createKeyspace;
 export const LEVEL_3: number = FEATURES.objectsOf03;
 export const LEVEL_4: number = FEATURES.commandsOf04;
 
-/** Versions of objects, by type. */
+/** A version for each object type, by type name. */
 export type Versions = ReadonlyMap<string, number>;
 
-/** The versions that one replica's code has. */
+/** The object type versions that one replica's code has, as that replica has announced them in the log. */
 export interface Announcement {
   /** Log index of the entry that announced them last. */
   readonly index: number;
   readonly versions: Versions;
 }
 
-/** By replica id. */
+/** The latest announcement of each replica, by replica id. */
 export type Announcements = ReadonlyMap<number, Announcement>;
 
-/** `bytes` is the expected size. */
+/** Returns a writer that already has the header of an entry of this kind. `bytes` is the entry's expected size. */
 export function beginEntry(kind: number, bytes?: number): ValueWriter {
   return new ValueWriter(Number.POSITIVE_INFINITY, bytes).u8(VERSION).u8(kind);
 }
 
-/** Throws MalformedError. */
+/** Reads the header of an entry and returns its kind. Throws MalformedError. */
 export function readKind(r: ValueReader): number {
   const version = r.u8();
   if (version !== VERSION) throw new MalformedError(`an entry of version ${version}, expected ${VERSION}`);

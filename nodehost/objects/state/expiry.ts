@@ -18,14 +18,14 @@ import type { Timer } from "./timer-rows.js";
 export type ObjectName = Pick<Message, "type" | "key">;
 export type TimerName = Pick<Timer, "incarnation" | "label">;
 
-/** The parts of a machine that tell whether an object has expired. */
+/** The parts of the state machine that tell whether an object has expired. */
 interface Expiries {
   readonly data: Pick<ShardData, "timers">;
   readonly tasks: Pick<TaskStore, "timers" | "timerOf">;
   readonly received: ReadonlyMap<number, number>;
 }
 
-/** The expiry of an object. It has an id once it is a task. */
+/** The timer that removes an object. It has an `id` once it has fired and become a task. */
 export type Expiry = Timer & { readonly id?: number };
 
 export function expiryOf({ data, tasks }: Expiries, incarnation: number): Expiry | undefined {
@@ -38,7 +38,10 @@ export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
   return tasks.timers > 0 || data.timers.hasHeld || data.timers.hasDue(now);
 }
 
-/** Undefined unless the object has expired. Nothing expires in a paused restored keyspace, which exists to be read. */
+/**
+ * Returns the object's expiry if it is due, otherwise undefined. Nothing expires while a restored keyspace is paused,
+ * because such a keyspace exists to be read.
+ */
 export function dueExpiryOf(machine: Expiries, stored: Stored | undefined, now: number): Expiry | undefined {
   const incarnation = stored?.refs?.incarnation ?? 0;
   if (incarnation === 0 || !hasDueTimers(machine, now)) return undefined;
@@ -52,7 +55,10 @@ export function fireNamedEntry(timeMs: number, timers: readonly TimerName[]): Ui
   return w.finish();
 }
 
-/** Applies the entry. Throws MalformedError before it changes anything. */
+/**
+ * Applies a `fireNamed` entry, which turns the named timers into tasks if they are due. If the entry is malformed, it
+ * throws MalformedError before it changes anything.
+ */
 export function fireNamed({ data, tasks }: TaskState, r: ValueReader): void {
   const timeMs = r.varint();
   const names = r.items(() => ({ incarnation: r.varint(), label: r.text() }));

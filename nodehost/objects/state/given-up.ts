@@ -31,16 +31,16 @@ export interface GivenUp extends Message, FinalFailure {
   readonly attempts: number;
 }
 
-/** An effect, or its result, which has no count of attempts. */
+/** An effect task, or the task that delivers its result. The latter has no attempt count. */
 type Unfinished = Message & Pick<GivenUp, "id" | "label"> & { readonly attempts?: number };
 
 export class GivenUpEffects {
-  /** By task, oldest first. */
+  /** The effects by task id, oldest first. */
   readonly #all = new Map<number, GivenUp>();
-  /** By type and name. */
+  /** The effects grouped by object type and effect name. */
   readonly #groups = new Map<string, { readonly all: Set<GivenUp>; bytes: number }>();
   #bytes = 0;
-  /** None expires before this time. */
+  /** A lower bound for the time at which the next effect expires from this list. */
   #expiryMs = Number.POSITIVE_INFINITY;
   #last: GivenUp | undefined;
 
@@ -49,7 +49,7 @@ export class GivenUpEffects {
     return [...this.#all.values()];
   }
 
-  /** Those that have not expired at this time, oldest first. */
+  /** Returns the effects that have not expired at this time, oldest first. */
   at(nowMs: number): GivenUp[] {
     return this.stored.filter((effect) => nowMs < expiryOf(effect));
   }
@@ -63,7 +63,7 @@ export class GivenUpEffects {
     while (this.#bytes > LIMITS.shardGivenUpBytesMax) this.#evict(({ bytes }) => bytes);
   }
 
-  /** Returns false if it is not there. */
+  /** Removes the effect with this task id. Returns false if it is not listed. */
   remove(id: number): boolean {
     const effect = this.#all.get(id);
     const group = effect && this.#groups.get(effectNameOf(effect));
@@ -106,7 +106,7 @@ export class GivenUpEffects {
   }
 
   /**
-   * Removes the oldest effect of the name that uses the most, so that a flood of one kind evicts no other kind. Age
+   * Removes the oldest effect of the heaviest group, so that a flood of effects with one name evicts no others. Age
    * breaks a tie, because the order of the groups differs after a snapshot is restored.
    */
   #evict(weigh: (group: { readonly all: ReadonlySet<GivenUp>; readonly bytes: number }) => number): void {

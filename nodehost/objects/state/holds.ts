@@ -1,10 +1,10 @@
 /**
- * A backup holds all shards of a keyspace, so that no message moves between them while their snapshots are pinned. A
- * held shard refuses deliveries from other shards, and they wait in their outboxes. Part of the shard's replicated
- * state.
+ * Backup holds, which are unrelated to the `shard hold` command. A backup puts a hold on all shards of a keyspace, so
+ * that no message moves between them while their snapshots are pinned. A held shard refuses deliveries from other
+ * shards, and those messages wait in the senders' outboxes. Part of the shard's replicated state.
  *
  * Invariant: a hold is `Released` only if the shard refused every delivery from its beginning to its release. Ended
- * holds are remembered, so that a repeated request neither begins one again nor gets another answer.
+ * holds are remembered, so that a retried request neither restarts a hold nor gets a different answer.
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
@@ -13,7 +13,7 @@ const REMEMBERED = 16;
 
 export interface Hold {
   readonly id: string;
-  /** From this time on any replica may break it. */
+  /** The hold's deadline. From this time on, any replica may end the hold as `Broken`. */
   readonly untilMs: number;
   readonly state: number;
 }

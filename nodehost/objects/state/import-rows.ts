@@ -17,9 +17,9 @@ export const ASKS = "asks";
 
 type ObjectName = Pick<Stored, "type" | "key">;
 
-/** An object whose imported timers, alarm and expiry do not run yet. */
+/** An object whose imported timers, alarm and expiry are suspended ("held") until they are released. */
 export interface HeldObject {
-  /** An alarm that a command sets later has another id, and is not held. */
+  /** The task id of the suspended alarm. An alarm that a command sets later has another id, and runs normally. */
   readonly alarmId: number;
   /** Pages of timers that the import has still to send. */
   readonly missingPages: number;
@@ -27,7 +27,7 @@ export interface HeldObject {
 
 export class ImportRows {
   readonly #rows: Table<string>;
-  /** With these counts, a shard without such rows needs no lookup in the table. */
+  /** Row counts under `heldObjects` and `asks`, cached so that a shard without such rows needs no table lookup. */
   #heldCount: number;
   #askerCount: number;
 
@@ -67,7 +67,7 @@ export class ImportRows {
     if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS, objectOf(object))) this.#heldCount -= 1;
   }
 
-  /** Empty if the import has recorded no progress. */
+  /** Returns the progress that an import has recorded, or "" if it has recorded none. */
   progress(id: string): string {
     return this.#rows.get(IMPORTS, id) ?? "";
   }
@@ -81,7 +81,10 @@ export class ImportRows {
     return this.#askerCount === 0 ? 0 : Number(this.#rows.get(ASKS, encodeNumber(incarnation)) ?? 0);
   }
 
-  /** The count stops at 0, because asks that were sent below feature level 8 are not counted. */
+  /**
+   * Adjusts an object's count of unanswered asks. The count never goes below 0: asks that were sent below feature level
+   * 8 were not counted, but their replies may still arrive.
+   */
   countAsks(incarnation: number, change: number): void {
     const count = this.openAsks(incarnation) + change;
     if (count <= 0) this.deleteAsks(incarnation);

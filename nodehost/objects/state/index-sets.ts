@@ -21,28 +21,28 @@ const ENTRIES = "entries";
 
 export interface StoredIndex {
   readonly name: string;
-  /** Its own version, or with `isPlain` that of the type. */
+  /** The explicit version of the index, or, if it has none (`isPlain`), the version of the object type. */
   readonly version: number;
   readonly isPlain: boolean;
-  /** The keys of its entries begin with this. */
+  /** The common prefix of the keys of this index's entries. */
   readonly start: string;
-  /** Checksum of the text of its function; 0 until a replica has declared it. */
+  /** Checksum of the source code of the index function; 0 until a replica has declared it. */
   readonly checksum: number;
-  /** The key at which the fill continues; undefined once it is done. */
+  /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;
   /**
-   * True if `find` may use the index. During a fill, that holds only for an adopted index of level 3 that has left
-   * objects out.
+   * True if `find` may use the index. During a build, this is true only for an index that was converted from feature
+   * level 3 and is rebuilt to find the objects that it has left out.
    */
   readonly isReady: boolean;
-  /** Objects that the fill has passed. */
+  /** The number of objects that the index build has processed. */
   readonly filled: number;
-  /** Objects that are left out now. */
+  /** The number of objects that are currently left out, because their index value could not be calculated. */
   readonly failed: number;
 }
 
 export interface IndexSet {
-  /** Version of the type that has declared the indexes last. */
+  /** The version of the object type that last declared these indexes. */
   readonly version: number;
   /** Sorted by name. */
   readonly indexes: readonly StoredIndex[];
@@ -62,7 +62,7 @@ export interface IndexOwner {
 export class IndexSets {
   readonly #owner: IndexOwner;
   readonly #rows: Table<string>;
-  /** The prefix `indexSets`, decoded. */
+  /** The decoded rows under the prefix `indexSets`, by object type. */
   readonly #sets = new Map<string, IndexSet>();
 
   constructor(owner: IndexOwner) {
@@ -77,14 +77,14 @@ export class IndexSets {
     return this.#sets;
   }
 
-  /** The keys of the objects that an index leaves out, from `from` on. */
+  /** Returns the keys of the objects whose value for this index could not be calculated, starting at `from`. */
   leftOut({ start }: StoredIndex, from: string, limit: number): string[] {
     const prefix = start + LEFT_OUT;
     const range = { ...startingWith(prefix), from: prefix + from };
     return this.#rows.keys(ENTRIES, range, limit).map((key) => key.slice(prefix.length));
   }
 
-  /** The first object that an index leaves out, and the reason. Empty if there is none. */
+  /** Describes the first object whose index value could not be calculated, with the reason. "" if there is none. */
   firstFailure(index: StoredIndex): string {
     const [key] = this.leftOut(index, "", 1);
     if (key === undefined) return "";
@@ -93,15 +93,18 @@ export class IndexSets {
   }
 
   /**
-   * Adopts indexes of level 3 with their entries. It is not known which objects they have left out, so such an index is
-   * filled again to find them.
+   * Converts indexes from the format of feature level 3, and keeps their entries. That format counts the objects whose
+   * values could not be calculated, but does not list them. So an index with such objects is built again to find them.
    */
   adopt(type: string, { version, indexes }: IndexSet): void {
     const adopted = indexes.map((index) => (index.failed === 0 ? index : { ...index, next: "", filled: 0, failed: 0 }));
     this.#store(type, { version, indexes: adopted });
   }
 
-  /** Keeps the indexes that are declared as they are, drops the others, and begins the new ones. */
+  /**
+   * Applies a declaration of a type's indexes: keeps the unchanged ones, drops the others, and starts building new
+   * ones.
+   */
   declare(type: string, declaration: Declaration, checksums?: readonly number[]): void {
     const old = this.#sets.get(type);
     if (checksums === undefined && isDeclared(declaration, old)) return;
@@ -123,8 +126,8 @@ export class IndexSets {
   }
 
   /**
-   * Replaces the entries `old` of an object, and returns the new ones. `values` are in the order of the declared
-   * indexes, and undefined keeps an entry as it is.
+   * Updates an object's index entries, and returns the new entries that replace `old`. `values` are in the order of the
+   * declared indexes, and an undefined value keeps its entry as it is.
    */
   index({ type, key }: Stored, old: readonly string[], values: readonly (string | undefined)[]): readonly string[] {
     const entries: string[] = [];
@@ -150,8 +153,8 @@ export class IndexSets {
   }
 
   /**
-   * Applies a page of a fill. It skips an object that has changed since the page was read, because that change has
-   * already indexed it.
+   * Applies one page of an index build. It skips an object that has changed since the page was read, because that
+   * change has already indexed it.
    */
   fill({ type, starts, step, objects }: IndexPage): void {
     const indexes = this.#sets.get(type)?.indexes ?? [];
@@ -194,20 +197,23 @@ export function readIndexSet(row: string): IndexSet {
   return decodeValue(bytesOfRow(row)) as IndexSet;
 }
 
-/** True if a shard with this set has exactly these indexes. */
+/** True if the stored indexes in `set` are exactly those of the declaration. */
 export function isDeclared(declaration: Declaration, set: IndexSet | undefined): boolean {
   if (set === undefined) return declaration.names.length === 0;
   const { indexes } = set;
   return indexes.length === declaration.names.length && indexes.every((one, at) => isSameIndex(declaration, at, one));
 }
 
-/** True if the stored index has the values of the declared one at this position. */
+/** True if the stored index has the same name and version as the declared index at position `at`. */
 export function isSameIndex({ version, names, versions }: Declaration, at: number, index: StoredIndex): boolean {
   const own = versions?.[at] ?? 0;
   return index.name === names[at] && index.isPlain === (own === 0) && index.version === (own || version);
 }
 
-/** At level 3 the indexes of a type share one number. */
+/**
+ * Returns the key prefix of an index's entries. At feature level 3 all indexes of a type share one `id`, and differ by
+ * `position`.
+ */
 export function startOfIndex(id: number, position: number): string {
   return encodeNumber(id) + String.fromCharCode(position & 0x7f);
 }

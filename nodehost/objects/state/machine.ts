@@ -87,7 +87,7 @@ import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } fr
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
-/** The result of a delivery to a shard that a backup holds. */
+/** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
 export const HELD: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
@@ -96,19 +96,23 @@ const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
  * are proposed, and not how they are applied.
  */
 interface EntryRule {
-  /** A shard whose feature level lacks this treats the entry as malformed. Default: every shard applies it. */
+  /**
+   * The feature that the entry requires. A shard whose feature level lacks it treats the entry as malformed. Default:
+   * every shard applies the entry.
+   */
   readonly needs?: ShardFeature;
   /**
-   * Whether a frozen shard applies the entry. "all": always, because the entry changes nothing that a child inherits,
-   * or seals the shard. "own": only if it is a draining shard's delivery to itself. Default: never.
+   * Whether a shard that is frozen for a split (split.ts) applies the entry. "all": always, because the entry changes
+   * nothing that a child inherits, or seals the shard. "own": only if it delivers messages that the shard, while
+   * emptying its outbox, has sent to itself. Default: never.
    */
   readonly frozen?: "all" | "own";
   /**
-   * The entry is accepted even on a full disk. Its size is bounded by what the shard already holds, and without it the
-   * shard would stall or repeat work.
+   * Marks a maintenance entry, which is accepted even on a full disk. Its size is bounded by what the shard already
+   * stores, and without it the shard would stall or repeat work.
    */
   readonly isUpkeep?: true;
-  /** `r` is just after the kind. Returning nothing means `ALL_APPLIED`. */
+  /** Applies the entry. `r` is positioned just after the kind byte. Returning nothing means `ALL_APPLIED`. */
   // biome-ignore lint/suspicious/noConfusingVoidType: most handlers call a function that returns void
   apply(machine: ShardMachine, r: ValueReader, kind: number): Result | void;
 }
@@ -128,7 +132,7 @@ export interface MachineListener extends TaskListener {
   onStall(stall: Stall): void;
   /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
-  /** Called when there are indexes to fill, or rows to remove. */
+  /** Called when there are indexes to build, or rows to remove. */
   onMaintenanceDue(): void;
   /** Called when a snapshot has replaced the whole state, or a new feature level has replaced all tasks. */
   onRestored(): void;
@@ -137,11 +141,12 @@ export interface MachineListener extends TaskListener {
   onClosed(): void;
 }
 
-/** The heap overhead of a task, a sent message or a client with stored answers, besides its counted size. */
+/** The heap overhead of each task, sent message and client with stored answers, on top of its counted size. */
 const WORK_HEAP_BYTES = 300;
 /**
- * The replay cost of an outcome besides its bytes, and the extra cost if its object had to be decoded or created. Such
- * an outcome takes ten times as long to apply. Higher values would shorten restarts, but cause more snapshots.
+ * Estimates the cost of replaying the log, in bytes. `outcomeBytes` is added for each outcome, and `coldBytes` if its
+ * object had to be decoded or created, which makes an outcome ten times slower to apply. Higher values would shorten
+ * restarts, but cause more snapshots.
  */
 const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
@@ -153,7 +158,7 @@ export abstract class ShardMachine {
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
   readonly #cache: SlotCache;
-  /** The tables of a machine in memory. Those of a machine on disk stay empty. */
+  /** The tables of an in-memory state machine. In an on-disk state machine they stay empty. */
   #memory: MemoryTables;
   #data: ShardData;
   #answers = new Answers();
@@ -192,7 +197,9 @@ export abstract class ShardMachine {
     return this.#split;
   }
 
-  /** True while a split keeps its objects from being read or changed here. A retired shard stays frozen. */
+  /**
+   * True while a split blocks reads and writes of this shard's objects. A retired parent shard stays frozen forever.
+   */
   get isFrozen(): boolean {
     const state = shardStateOf(this);
     return state === "frozen" || state === "retired";
@@ -206,7 +213,7 @@ export abstract class ShardMachine {
     return this.#data;
   }
 
-  /** Undefined while the log is off. */
+  /** The shard's change log, or undefined while it is turned off. */
   get changeLog(): Readonly<Omit<ChangeLog, `add${string}` | "endEntry" | "resize">> | undefined {
     return this.#changeLog;
   }
@@ -234,12 +241,12 @@ export abstract class ShardMachine {
     return this.#received;
   }
 
-  /** The highest versions that have written a state. */
+  /** For each object type, the highest version that has written a state. */
   get written(): Versions {
     return this.#written;
   }
 
-  /** The versions that the code of each replica has. */
+  /** The object type versions that each replica has announced for its code, by replica id. */
   get announced(): ReadonlyMap<number, Announcement> {
     return this.#announced;
   }
@@ -255,13 +262,18 @@ export abstract class ShardMachine {
     return Math.max(this.definitions.get(type)?.version ?? 0, ...others);
   }
 
-  /** The unfinished effects of an object, with those whose result waits, in the same order on every replica. */
+  /**
+   * Returns an object's unfinished effects, including those whose `done` or `failed` has yet to run. The order is the
+   * same on every replica.
+   */
   effectsOf({ type, key }: Pick<Stored, "type" | "key">): Extract<Task, { readonly label: string }>[] {
     const owned = this.#tasks.ownedBy(this.find(type, key)?.refs?.incarnation ?? 0);
     return owned.filter(isOfEffect).sort((a, b) => a.id - b.id);
   }
 
-  /** The number of objects that the code of every replica refuses because a newer version wrote them, by type. */
+  /**
+   * Counts, by type, the objects that no replica can serve, because a version newer than any replica's code wrote them.
+   */
   newerObjects(): [type: string, count: number][] {
     return [...this.definitions.keys()].flatMap((type): [string, number][] => {
       const highest = this.highestVersion(type);
@@ -275,7 +287,9 @@ export abstract class ShardMachine {
     return this.#data.tables.objects.counts();
   }
 
-  /** The heap of tasks, sent messages and stored answers, which are in memory with either storage. */
+  /**
+   * Estimates the heap used by tasks, sent messages and stored answers, which stay in memory even in a shard on disk.
+   */
   protected workBytes(): number {
     const { tasks, outbox, answers } = this;
     const items = tasks.all.size + outbox.all.size + answers.clients;
@@ -325,7 +339,9 @@ export abstract class ShardMachine {
     return results;
   }
 
-  /** The compiler demands a row for each kind of entry. entry.ts has their bytes. */
+  /**
+   * The rule for each kind of entry. The compiler checks that no kind is missing. entry.ts describes their encoding.
+   */
   static readonly #ENTRIES = byKind({
     Outcomes: { apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     BoundOutcomes: { needs: "boundAnswers", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
@@ -373,7 +389,10 @@ export abstract class ShardMachine {
     Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
   });
 
-  /** True for an entry of upkeep, and for outcomes that do nothing but remove objects. */
+  /**
+   * True if the entry is accepted even on a full disk: a maintenance entry (`isUpkeep`), or outcomes that do nothing
+   * but remove objects.
+   */
   [ONLY_DELETES](entry: Uint8Array): boolean {
     const r = new ValueReader(entry);
     const kind = readKind(r);
@@ -464,8 +483,9 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Clears a retired shard, but keeps its last message number. Otherwise a courier whose delivery returns late would
-   * conclude that the shard was restored, and rewind its target.
+   * Clears a retired shard, but keeps its last message number. Otherwise, if a message delivery returned late, the
+   * `Courier` would conclude that the shard was restored from a backup, and rewind the receiving shard's message
+   * number.
    */
   #dropObjects(): void {
     const { lastNumber } = this.#outbox;
@@ -536,7 +556,10 @@ export abstract class ShardMachine {
     this.listener?.onRestored();
   }
 
-  /** A replica stops at a level that it does not know. If it skipped such entries, it could lead with a stale state. */
+  /**
+   * Raises the shard's feature level. Throws at a level that this version does not know, which stops the replica. If
+   * the replica skipped the entries of that level instead, it could become leader with a stale state.
+   */
   #raise(level: number): void {
     if (level > FEATURE_LEVEL) {
       const what = `the shard is at feature level ${level}: install version ${versionOfLevel(level)} or later`;
@@ -554,13 +577,17 @@ export abstract class ShardMachine {
     this.listener?.onVersions();
   }
 
-  /** Returns false, and changes nothing, if the outcome does not fit. */
+  /**
+   * Applies one outcome. Returns false and changes nothing if the outcome no longer fits the state, for example because
+   * its object has changed since the commands ran.
+   */
   readonly #perform: ApplyOutcome = (outcome, reader, end) => {
     const { type, key, revision, calls, tasks, sent, alarmMs, taskChanges } = outcome;
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) {
-      // An unbound call cannot find a bound answer, so one that was proposed just before the level rose must run again.
+      // A call that was proposed just before the feature level rose has no caller, so it cannot find an answer that is
+      // stored under a caller. Reject the outcome, so that the command runs again.
       if (call.caller === undefined && shardSupports(this.#level, "boundAnswers")) return false;
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
@@ -615,15 +642,15 @@ export abstract class ShardMachine {
     return new ShardData(tables, listener, shardSupports(level, "rowVersions"));
   }
 
-  /** The number of reads that have hit damage on disk. */
+  /** The number of reads that have hit corrupt data on disk. */
   get damagedReads(): number {
     return 0;
   }
 
-  /** Throws the error of the last such read, if there was one since `damagedReads` had this value. */
+  /** Throws the error of the last read that hit corrupt data, if any did since `damagedReads` had the given value. */
   throwIfDamaged(_damagedReads: number): void {}
 
-  /** A query is a function of the same process, which runs while the state may be read. */
+  /** Runs a read. The query must be a function from this process, which is called while the state is safe to read. */
   lookup(query: unknown): unknown {
     if (typeof query === "function") return query(this);
     throw new OpError("DL_ERR_INVALID_OPERATION", "this shard holds objects: call their queries");
@@ -665,7 +692,9 @@ export abstract class ShardMachine {
     }
   }
 
-  /** Reads a snapshot into a machine that was cleared. `loaders` add its objects and rows to `tables`. */
+  /**
+   * Reads a snapshot into a state machine that was cleared. `loaders` add the snapshot's objects and rows to `tables`.
+   */
   protected async recoverInto(
     tables: Tables,
     source: SnapshotSource,
@@ -693,7 +722,8 @@ export abstract class ShardMachine {
     this.#written = new Map(head.written);
     this.#announced = new Map(head.announced);
     this.#holds = head.holds;
-    // Filter the suspects, because the first snapshot of a child also lists those of its sibling.
+    // Keep only the crash suspects among this shard's tasks. After a split, a child's first snapshot also lists those
+    // of its sibling.
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
     this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);
@@ -735,7 +765,9 @@ export abstract class ShardMachine {
     return this[HASH_IN_STEPS](() => undefined);
   }
 
-  /** The sum of the hashes of all parts, at the time of the call. */
+  /**
+   * Hashes the state as it is at the time of the call, by adding the hashes of all parts. Yields through `nextStep`.
+   */
   async [HASH_IN_STEPS](nextStep: NextStep): Promise<string> {
     const { objects, rows } = this.#data.tables;
     const view = { ...this.smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };

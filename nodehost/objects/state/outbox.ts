@@ -1,8 +1,9 @@
 /**
- * The messages that a shard's objects have sent, until the shards of their targets have them. Part of the shard's
+ * The messages that a shard's objects have sent, kept until the receiving shards have stored them. Part of the shard's
  * replicated state.
  *
- * Invariant: numbers rise. A receiving shard keeps only the last number of each sending shard, and ignores lower ones.
+ * Invariant: message numbers increase. A receiving shard keeps only the last number from each sending shard, and
+ * ignores lower numbers.
  */
 
 import { readMessage, writeMessage } from "../../../shared/objects/message.js";
@@ -57,7 +58,10 @@ export class Outbox {
   }
 }
 
-/** Avoids spread syntax, which in Node 20 would give each copy its own hidden class. */
+/**
+ * Copies an envelope and adds its number. Avoids spread syntax, which in Node 20 would give each copy its own hidden
+ * class.
+ */
 function numbered(number: number, envelope: Envelope): SentMessage {
   const { kind, type, key, name, args, provenance } = envelope;
   if (kind === TaskKind.Message) return { kind, type, key, name, args, provenance, number };
@@ -70,7 +74,7 @@ export function sentAtMs({ number }: SentMessage): number {
   return number / NUMBERS_PER_MS;
 }
 
-/** Writes a frame of a snapshot. A plain message has the same form in an entry of messages. */
+/** Writes a sent message as a snapshot frame. A `Messages` log entry encodes a plain message in the same way. */
 export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
   return writeExtension(writeMessage(w.varint(message.number), message), message);
 }
@@ -83,7 +87,7 @@ export function readSentEnvelope(r: ValueReader): SentMessage {
   return numbered(r.varint(), readEnvelope(r));
 }
 
-/** Reads a frame of a snapshot. */
+/** Reads a sent message from a snapshot frame. */
 export function readSentFrame(r: ValueReader): SentMessage {
   const [number, message] = [r.varint(), readMessage(r)];
   return numbered(number, r.isAtEnd ? plainMessage(message) : readEnvelope(r, message));

@@ -43,11 +43,13 @@ export interface Answer {
   readonly error?: unknown;
 }
 
-/** A command that has run. */
+/** The id and answer of a call whose command has run. */
 export interface CallResult {
   readonly id: CallId;
   readonly answer: Answer;
-  /** From feature level 3 on. Either all calls of an entry have one, or none. */
+  /**
+   * Ties the answer to its caller, from feature level 3 on. Either all calls of an entry have a binding, or none does.
+   */
   readonly binding?: Binding | undefined;
 }
 
@@ -66,9 +68,9 @@ export interface Outcome {
   readonly alarmMs: number | null | undefined;
   /** The provenance of the new alarm. From feature level 4 on. */
   readonly alarmProvenance?: Provenance | undefined;
-  /** From feature level 3 on, and only together with a change of the state. */
+  /** Changes of collections and indexes. From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
-  /** Its timers and effects. From feature level 3 on. */
+  /** Changes of the object's timers and effects. From feature level 3 on. */
   readonly taskChanges?: readonly TaskChange[] | undefined;
   readonly stateChange: number;
   /** Upper bound of the encoded state, in bytes. */
@@ -79,10 +81,15 @@ export interface Outcome {
 /** The sender of a call. An entry stores it once for consecutive calls. */
 type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
-/** A call of an applied entry, with its answer. A class for the same reason as `Stored`. */
+/**
+ * A call of an applied entry, with its answer. Like `Stored`, it is a class because V8 would pretenure an object
+ * literal.
+ */
 export class AnsweredCall implements CallId {
   readonly client: string;
-  /** Undefined if the answer is unbound. */
+  /**
+   * The caller to which the answer belongs. Undefined for an answer of feature level 2, which every caller can find.
+   */
   readonly caller: string | undefined;
   readonly isKeyed: boolean;
   readonly fingerprint: number;
@@ -91,12 +98,12 @@ export class AnsweredCall implements CallId {
   readonly confirmed: number;
   readonly kind: number;
   readonly code: string;
-  /** One character per byte, because a string takes less memory than an array. */
+  /** The encoded value, with one character per byte, because a string takes less memory than an array. */
   readonly value: string;
   /** Log index of the entry. */
   readonly index: number;
 
-  /** Reads the part of a call that follows its source. */
+  /** Reads the rest of a call from `r`. The client and caller, which precede it, have been read already. */
   constructor({ client, caller, isKeyed }: Source, r: ValueReader, index: number) {
     this.client = client;
     this.caller = caller;
@@ -112,7 +119,9 @@ export class AnsweredCall implements CallId {
   }
 }
 
-/** The simplest kind of entry that holds this outcome. Each has the parts of those with lower numbers. */
+/**
+ * Returns the simplest kind of entry that can encode this outcome. Each kind includes the fields of the lower kinds.
+ */
 function kindFor({ calls, sent, alarmProvenance, data, taskChanges }: Outcome): number {
   if (alarmProvenance !== undefined) return EntryKind.AlarmOutcomes;
   if (taskChanges !== undefined || !sent.every(isBare)) return EntryKind.TaskOutcomes;
@@ -172,7 +181,7 @@ export class EntryReader {
   readonly timeMs: number;
   readonly count: number;
 
-  /** `shared` returns one copy of a type's name for all its objects. */
+  /** `shared` interns a type name, so that all objects of the type share one string. */
   constructor(r: ValueReader, index: number, kind: number, shared: (type: string) => string) {
     this.#shared = shared;
     this.#reader = r;
@@ -240,10 +249,13 @@ export class EntryReader {
 
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
 
-/** May read the bytes of the state change, up to `end`. Returns false if the outcome does not fit. */
+/**
+ * Applies one outcome, and may read its state change from `reader` up to the offset `end`. Returns false if the outcome
+ * no longer fits the state.
+ */
 export type ApplyOutcome = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
 
-/** An answer as the executor passes it on. */
+/** Converts a stored answer back to the form that the executor uses. */
 export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {
   return { kind, code, value: Buffer.from(value, "latin1") };
 }
@@ -261,7 +273,9 @@ export interface Binding {
   /** "" for callers without a name. */
   readonly caller: string;
   readonly fingerprint: number;
-  /** The answer is never confirmed and stays for minutes, as for an Idempotency-Key. */
+  /**
+   * True for a call with an idempotency key. Its client never confirms the answer, which is therefore kept for minutes.
+   */
   readonly isKeyed: boolean;
 }
 

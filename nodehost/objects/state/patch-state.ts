@@ -13,7 +13,10 @@ import { Op } from "./draft.js";
 /** Each command of an outcome takes one pass over the state. For more commands than this, decoding once is cheaper. */
 const PASSES_MAX = 4;
 
-/** Reads the changes up to the offset `end`. If it cannot apply them, it returns undefined and rewinds `changes`. */
+/**
+ * Applies the changes up to the offset `end` to an encoded state, and returns the new encoding. If it cannot apply
+ * them, it returns undefined and rewinds `changes`.
+ */
 export function patchState(encoded: string, changes: ValueReader, end: number): string | undefined {
   const start = changes.offset;
   let state: string | undefined = encoded;
@@ -23,12 +26,12 @@ export function patchState(encoded: string, changes: ValueReader, end: number): 
   return state;
 }
 
-/** One pass over a state. */
+/** Applies the changes of one command in a single pass over an encoded state. */
 class Patch {
   readonly #encoded: string;
   readonly #old: ValueReader;
   readonly #changes: ValueReader;
-  /** The new state, up to the offset `#copied` of the old one. */
+  /** The new encoding so far. It covers the old encoding up to the offset `#copied`. */
   #result = "";
   #copied = 0;
 
@@ -42,7 +45,7 @@ class Patch {
     return this.#patchContainer() ? this.#result + this.#encoded.slice(this.#copied) : undefined;
   }
 
-  /** Leaves the reader of the old state somewhere inside the container. */
+  /** Patches an object or array, and returns false if it cannot. Leaves `#old` somewhere inside that container. */
   #patchContainer(): boolean {
     const [old, changes] = [this.#old, this.#changes];
     const tag = old.u8();
@@ -61,7 +64,7 @@ class Patch {
     return true;
   }
 
-  /** Leaves the reader of the old state after the value. */
+  /** Patches one value, and returns false if it cannot. Leaves `#old` just after that value. */
   #patchValue(op: number): boolean {
     const start = this.#old.offset;
     if (op === Op.Into && !this.#patchContainer()) return false;

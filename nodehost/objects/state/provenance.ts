@@ -1,5 +1,5 @@
 /**
- * What stored work remembers of its origin, from feature level 4 on.
+ * The provenance of a task: the type version under which it was stored, and a seed for ids. From feature level 4 on.
  *
  *   provenance  varint version, text seed
  *
@@ -9,9 +9,12 @@
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
 export interface Provenance {
-  /** Version of the type that runs the work, when the work was stored. 0 if that is not known. */
+  /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
-  /** The ids of the work that it creates derive from this (run/work-ids.ts). With "" they are random. */
+  /**
+   * The seed from which the ids of the effects that this task starts are derived (run/work-ids.ts). With "" the ids are
+   * random.
+   */
   readonly seed: string;
 }
 

@@ -59,10 +59,10 @@ import {
 import { TIMERS, TimerRows } from "./timer-rows.js";
 import { VersionCounts } from "./version-counts.js";
 
-/** These numbers decide what an entry does, so they must not change. */
+/** Limits on the rows that one entry removes. All replicas must apply an entry alike, so these must never change. */
 const SWEPT_ROWS = 2048;
 const ROWS_REMOVED_AT_ONCE = 16;
-/** The places of an index, without the objects that it leaves out. */
+/** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
 const VALUES: KeyRange = { from: startingWith(LEFT_OUT).to };
 
 export interface Tables {
@@ -82,30 +82,32 @@ export function memoryTables(cache: SlotCache): MemoryTables {
 /** The indexes of one type at feature level 3. */
 export interface IndexState extends Declaration {
   readonly id: number;
-  /** The key at which the fill continues; undefined once it is done. */
+  /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;
-  /** Objects that the fill has passed. */
+  /** The number of objects that the index build has processed. */
   readonly filled: number;
-  /** Objects that the fill has left out because the application threw, and the failure of the first one. */
+  /** The number of objects that the build has left out because an index function threw, and the first such error. */
   readonly failed: number;
   readonly error: string;
 }
 
-/** The rows of one collection id. */
+/** Identifies and counts the rows that are stored under one collection id. */
 type Rows = Pick<CollectionHead, "id" | "size" | "last">;
 
 export interface Staged extends Rows {
   readonly parts: number;
-  /** Time of the last part. */
+  /** The time at which the last part was stored. */
   readonly timeMs: number;
 }
 
 export interface DataListener {
-  /** Code below this version can no longer write objects of the type. */
+  /**
+   * Called when a version has declared its indexes. Code with a lower version can no longer write objects of the type.
+   */
   onDeclared(type: string, version: number): void;
-  /** There are indexes to fill, or rows to remove now or later. */
+  /** Called when there are indexes to build, or rows to remove now or later. */
   onMaintenanceDue(): void;
-  /** The object with this incarnation was removed or replaced. */
+  /** Called when the object with this incarnation was removed or replaced. */
   onEnded(incarnation: number): void;
 }
 
@@ -118,9 +120,9 @@ export class ShardData {
   readonly #objects: Table<Stored>;
   readonly #rows: Table<string>;
   readonly #listener: DataListener;
-  /** The prefix `indexes`, decoded. */
+  /** The decoded rows under the prefix `indexes`, by object type. */
   readonly #indexes = new Map<string, IndexState>();
-  /** The shard has reached feature level 4. */
+  /** True once the shard has reached feature level 4, from which on it tracks the versions of objects and rows. */
   #keepsVersions: boolean;
 
   constructor(tables: Tables, listener: DataListener, keepsVersions = false) {
@@ -145,12 +147,12 @@ export class ShardData {
     }
   }
 
-  /** Empty from feature level 4 on. */
+  /** The indexes in the format of feature level 3, by type. Empty from level 4 on, where `indexSets` replaces them. */
   get indexes(): ReadonlyMap<string, IndexState> {
     return this.#indexes;
   }
 
-  /** The indexes of a type, at any level. */
+  /** Returns the indexes of a type in the same form at every feature level. */
   indexesOf(type: string): readonly StoredIndex[] {
     const state = this.#indexes.get(type);
     if (state === undefined) return this.indexSets.all.get(type)?.indexes ?? [];
@@ -161,7 +163,10 @@ export class ShardData {
     });
   }
 
-  /** The shard reaches feature level 4. `written` has the highest version of each type that may have written an object. */
+  /**
+   * Converts the indexes and starts counting objects by version, when the shard reaches feature level 4. `written` has
+   * the highest version of each type that may have written an object.
+   */
   keepVersions(written: ReadonlyMap<string, number>): void {
     this.#keepsVersions = true;
     for (const [type, { version }] of [...this.#indexes].sort(([a], [b]) => (a < b ? -1 : 1))) {
@@ -178,7 +183,7 @@ export class ShardData {
     return this.#rows.keys("garbage", {}, 1).length > 0;
   }
 
-  /** Numbers of rows and of index entries, with those that wait to be removed. */
+  /** Counts rows and index entries, including those that wait to be removed. */
   rowCounts(): { readonly rows: number; readonly entries: number } {
     const counts = this.#rows.counts();
     return { rows: counts.get("rows") ?? 0, entries: counts.get("entries") ?? 0 };
@@ -192,7 +197,7 @@ export class ShardData {
     return this.#keysUnder("rows", encodeNumber(id), range, limit);
   }
 
-  /** The places in an index: each is a value followed by an object's key. */
+  /** Returns the entries of an index within a range. Each is an encoded index value followed by an object's key. */
   places({ start }: StoredIndex, range: KeyRange, limit: number): string[] {
     return this.#keysUnder("entries", start, narrowed(range, VALUES), limit);
   }
@@ -274,8 +279,8 @@ export class ShardData {
   }
 
   /**
-   * Applies a page of a fill, at level 3 only. It skips an object that has changed since the page was read, because
-   * that change has already indexed it.
+   * Applies one page of an index build, at feature level 3 only. It skips an object that has changed since the page was
+   * read, because that change has already indexed it.
    */
   fill({ type, id, from, next, objects, ...declaration }: Fill): void {
     if (this.#keepsVersions) return;
@@ -293,7 +298,10 @@ export class ShardData {
     this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
   }
 
-  /** Stores one part of staged rows. Only the next part in sequence is accepted, so a repeated part changes nothing. */
+  /**
+   * Stores one part of the rows that an import uploads ahead of their object. Only the next part in sequence is
+   * accepted, so a repeated part changes nothing.
+   */
   stage({ id, part, timeMs, rows }: Stage): void {
     const known = this.staged(id);
     if (part !== (known?.parts ?? 0)) return;
@@ -379,7 +387,7 @@ export class ShardData {
     return keys.length;
   }
 
-  /** Replaces the entries `old` of an object with those of its values, and returns them. */
+  /** Updates an object's index entries at feature level 3, and returns the new entries that replace `old`. */
   #index({ type, key }: Stored, old: readonly string[], values: readonly string[]): readonly string[] {
     const state = this.#indexes.get(type);
     const entries = values.flatMap((value, at) => (value === "" || !state ? [] : startOfIndex(state.id, at) + value));
@@ -429,7 +437,7 @@ export class ShardData {
   }
 }
 
-/** True if a shard with the indexes `old` must switch to these. */
+/** True if a shard whose stored indexes are `old` must switch to the given declaration. */
 export function replaces({ version, names }: Declaration, old: Declaration | undefined): boolean {
   if (old === undefined) return names.length > 0;
   if (version !== old.version) return version > old.version;

@@ -8,7 +8,7 @@
  *                               ◄──────────  or draining ► sealed    if sealed
  *                                  thaw
  *
- * A restored copy is paused until an operator resumes it, because the original may have run its tasks already. The
+ * A restored shard is paused until an operator resumes it, because the original may have run its tasks already. The
  * pause is stored in the map of received message numbers, under shard 0, which never sends. That way it fits into the
  * snapshots of every version, and a rewind of that row ends it. The phases of a frozen shard are in split.ts.
  */
@@ -21,7 +21,7 @@ export type ShardState = "open" | "paused" | "frozen" | "retired";
 
 const PAUSE_SENDER = MASTER_SHARD;
 const PauseState = { Running: 0, Paused: 1 } as const;
-/** The row of `received` that pauses a shard. */
+/** The key and value that mark a shard as paused in its map of received message numbers. */
 export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
 
 export function shardStateOf(shard: Pick<SnapshotHead, "received" | "split">): ShardState {

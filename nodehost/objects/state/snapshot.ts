@@ -43,7 +43,9 @@ import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js"
 import { type Task, writeTask } from "./task-store.js";
 
 const HEAD_BYTES = 4;
-/** This many bytes of small objects take less than a millisecond to write or read. */
+/**
+ * The size of one piece of a snapshot. This many bytes of small objects take less than a millisecond to write or read.
+ */
 export const PIECE_BYTES = 16 * 1024;
 
 /** The parts after the head, in their order. */
@@ -52,7 +54,7 @@ export type Section = (typeof SECTIONS)[number];
 export const UNCOUNTED = { length: Number.MAX_SAFE_INTEGER } as const;
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
-/** The small parts of a shard's state. */
+/** The header of a snapshot: the counters and other small fields of a shard's state. */
 export interface SnapshotHead {
   readonly index: number;
   readonly timeMs: number;
@@ -60,7 +62,7 @@ export interface SnapshotHead {
   readonly lastNumber: number;
   /** Number of the last accepted message, by sending shard. */
   readonly received: ReadonlyMap<number, number>;
-  /** The highest versions that have written a state. */
+  /** For each object type, the highest version that has written a state. */
   readonly written: Versions;
   readonly announced: Announcements;
   readonly level: number;
@@ -80,15 +82,15 @@ export interface MachineView extends SnapshotHead {
   readonly givenUp: readonly GivenUp[];
 }
 
-/** Everything that is not in the tables. */
+/** The parts of a shard's state that always stay in memory: everything except its objects and rows. */
 export type SmallParts = Omit<MachineView, "objects" | "rows">;
 
 export interface MachineOptions {
-  /** For decoded objects. The machines of an app share it. Default: a small one for this machine. */
+  /** The cache of decoded objects, which the state machines of an app share. Default: a small, unshared cache. */
   readonly cache?: SlotCache;
 }
 
-/** Writes a snapshot in pieces. Each write to a host's sink ends a time slice, so that other work can run. */
+/** Writes a snapshot in pieces. The host's sink yields to the event loop at each write, so that other work can run. */
 export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {
@@ -142,7 +144,7 @@ export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
   return view.split.splitId > 0 ? writeSplit(w, view.split) : w;
 }
 
-/** Also reads the numbers of the other parts. */
+/** Reads a snapshot's header, including the number of frames in each section. */
 export function readHead(r: ValueReader): HeadView {
   const version = r.u8();
   if (version < 1 || version > 6) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
@@ -172,18 +174,24 @@ export function readRow(r: ValueReader): Entry<string> {
   return { prefix: r.text(), key: r.text(), value: r.latin1() };
 }
 
-/** `r` reads `content`, which stays valid. */
+/** Reads one snapshot frame. `r` is a reader over `content`, whose bytes stay valid after the call. */
 type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 
 export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
-/** Gets the content of a frame as in `FrameListener`, and must check that it reads exactly up to `end`. */
+/** Reads the snapshot frame from `start` to `end` in `bytes`. It must check that it consumes exactly that range. */
 type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 
-/** With `objectFrame` instead of `object`, no view and no reader is allocated for each object. */
+/**
+ * Like `SnapshotParts`, but with `objectFrame` instead of `object`, which avoids allocating a view and a reader for
+ * each object.
+ */
 export type BulkParts = Omit<SnapshotParts, "object"> & { readonly objectFrame: ReadFrame };
 
-/** Throws MalformedError if the stream is not a complete snapshot. */
+/**
+ * Reads a snapshot, passes each frame to its reader in `parts`, and returns the header. Throws MalformedError if the
+ * stream is not a complete snapshot.
+ */
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
@@ -221,7 +229,10 @@ export async function readSnapshot(
 
 export interface FrameListener {
   onHead(head: HeadView): void;
-  /** The content lies from `start` up to `end`, after its length. `bytes` has several frames, and stays valid. */
+  /**
+   * Called for each frame. Its content, without the length prefix, lies from `start` to `end`. `bytes` contains several
+   * frames, and stays valid after the call.
+   */
   onFrame(section: Section, bytes: Buffer, start: number, end: number): void;
 }
 
@@ -229,7 +240,7 @@ export interface FrameListener {
 export class SnapshotFrames {
   readonly #listener: FrameListener;
   #head: HeadView | undefined;
-  /** The parts that are not complete. */
+  /** The sections that have not been read completely. */
   #open: { readonly section: Section; readonly isCounted: boolean; left: number }[] = [];
   #pieces: Uint8Array[] = [];
   #have = 0;
@@ -239,7 +250,7 @@ export class SnapshotFrames {
     this.#listener = listener;
   }
 
-  /** The caller may reuse the chunk. */
+  /** Parses the next chunk of the snapshot. The caller may reuse the chunk afterwards. */
   add(chunk: Uint8Array): void {
     this.#have += chunk.length;
     if (this.#have < this.#need) {

@@ -1,5 +1,7 @@
 /**
- * The part that a shard has in a split (docs/internals/splitting.md). Part of its replicated state, from level 4 on.
+ * The state of a shard during a split (docs/internals/splitting.md). Part of its replicated state, from level 4 on.
+ * The parent is frozen, so that calls wait, and is sealed once its outbox is empty. It is then either retired, which
+ * hands its objects to the two children, or thawed, which lets it serve calls again.
  *
  *   freeze  varint split, varint id of the shard
  *   thaw    varint split
@@ -20,7 +22,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { type Announcements, beginEntry, EntryKind, LEVEL_4, readAnnouncements, writeAnnouncements } from "./entry.js";
 
-/** These numbers are stored. In all phases but the first, the shard is frozen. */
+/** The phases of a split. In all phases but `Open`, the shard is frozen. The numbers are stored, so must not change. */
 export const SplitPhase = {
   Open: 0,
   /** A parent whose outbox still has messages. */
@@ -32,16 +34,19 @@ export const SplitPhase = {
 } as const;
 
 export interface SplitState {
-  /** The last split for which the shard has applied a request; 0 if there was none. */
+  /** The id of the last split for which the shard has applied a freeze, thaw or retire entry; 0 if there was none. */
   readonly splitId: number;
   readonly phase: number;
-  /** While the shard drains: its own id, with which it recognizes its messages to itself. */
+  /**
+   * The shard's own id, set in the phase `Draining`, so that the shard can recognize the messages that it sends to
+   * itself.
+   */
   readonly shardId: ShardId;
-  /** Log index of the entry that has sealed it. */
+  /** The log index at which the shard was sealed: from there on, nothing changes that a child inherits. */
   readonly sealedIndex: number;
   /**
-   * The replicas' versions at the sealed index. The shard's own announcements keep changing, because they choose the
-   * runner.
+   * The type versions that the replicas had announced at the sealed index. This is a copy, because the live
+   * announcements, which choose the runner, keep changing.
    */
   readonly announced: Announcements;
   /**
@@ -66,12 +71,15 @@ export const NEVER_SPLIT: SplitState = {
 export const FROZEN: Result = { value: OUTCOMES_MAX + 2 };
 
 /**
- * Added to a parent's replica ids in claims and announcements, so that no replica of a child mistakes one for its own
- * id.
+ * An offset that is added to the parent's replica ids when a child inherits effect claims and version announcements, so
+ * that no replica of the child mistakes such an id for its own.
  */
 const INHERITED_RUNNER = 2 ** 52;
 
-/** True if a draining shard has sent this delivery to itself. `r` is at the sending shard, and stays there. */
+/**
+ * True if an entry delivers messages that the shard has sent to itself while it empties its outbox for a split. `r`
+ * must be positioned at the id of the sending shard, and is not advanced.
+ */
 export function isOwnDelivery(split: SplitState, r: ValueReader): boolean {
   const { offset } = r;
   const from = r.varint();
@@ -115,7 +123,7 @@ export function childOf({ children }: SplitState, key: string): ShardId {
   return (children.findLast(({ firstSlot }) => firstSlot <= slot) ?? children[0])?.shardId ?? 0;
 }
 
-/** The number under which a child knows a replica of its parent, or of an earlier ancestor. */
+/** Converts the id of a parent's replica, or of an earlier ancestor's, to the id under which a child stores it. */
 export function inheritedRunner(replicaId: number): number {
   return replicaId === 0 || isInherited(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;
 }
@@ -142,7 +150,7 @@ export function writeSplit(w: ValueWriter, split: SplitState): ValueWriter {
   return split.sealedLevel > LEVEL_4 ? w.varint(split.sealedLevel) : w;
 }
 
-/** The state must be the last thing in `r`. */
+/** Reads the split state, which must be the last thing in `r`. */
 export function readSplit(r: ValueReader): SplitState {
   const [splitId, phase, shardId, sealedIndex] = [r.varint(), r.u8(), r.varint(), r.varint()];
   const [announced, children] = [readAnnouncements(r), readChildren(r)];

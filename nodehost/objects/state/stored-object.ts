@@ -35,7 +35,9 @@ export class Stored {
   readonly version: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
-  /** Undefined if it has no collections, index entries or incarnation, as always below feature level 3. */
+  /**
+   * References to its collections, index entries and tasks. Undefined if it has none, as always below feature level 3.
+   */
   readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
 
@@ -65,8 +67,8 @@ export interface ObjectRefs {
   /** The keys of its index entries, without the object's key at their end. */
   readonly entries: readonly string[];
   /**
-   * The number under which its timers, effects and replies are kept; 0 until it needs one. An object that is removed
-   * and made again gets another number, so nothing reaches it that was meant for the earlier one.
+   * The id under which the object's timers, effects and replies are stored; 0 until it needs one. An object that is
+   * removed and created again gets a new id, so it receives nothing that was meant for the removed object.
    */
   readonly incarnation: number;
   /** See `baseVersionOf`. It is 0 until the version of the object changes, from feature level 4 on. */
@@ -75,9 +77,9 @@ export interface ObjectRefs {
 
 export interface CollectionHead {
   readonly name: string;
-  /** The keys of its rows begin with this number. `clear` takes a new one. */
+  /** The keys of the collection's rows begin with this id. `clear` assigns a new id. */
   readonly id: number;
-  /** Log index of its first change. */
+  /** The log index of the collection's first change. */
   readonly born: number;
   /** Number of rows. */
   readonly size: number;
@@ -86,8 +88,8 @@ export interface CollectionHead {
 }
 
 /**
- * The version that applies to the object's rows and work that were stored without one. It is the version that the
- * object had when it got the first of them, or when its shard reached feature level 4.
+ * Returns the type version that is assumed for the object's rows and tasks that store no version themselves. It is the
+ * version that the object had when it got its first row or task, or when its shard reached feature level 4.
  */
 export function baseVersionOf(stored: Stored): number {
   return stored.refs?.baseVersion || stored.version;
@@ -116,7 +118,10 @@ function writeBody(w: ValueWriter, { revision, version, size, content, refs }: S
   return refs.incarnation === 0 ? w : w.varint(refs.incarnation);
 }
 
-/** The object must be the rest of the input. `shared` returns one copy of a type's name for all its objects. */
+/**
+ * Reads an object, which must be the rest of the input. `shared` interns the type name, so that objects share one
+ * string.
+ */
 export function readObject(r: ValueReader, shared: (type: string) => string): Stored {
   return readBody(r, shared(r.text()), r.text());
 }
@@ -132,8 +137,9 @@ export interface EncodedObject extends Entry<Uint8Array> {
 }
 
 /**
- * Returns a function like `readObject`, which refuses the same input but makes no state. It reads the object from `start`
- * up to `end`, and the value is a view of its body. Consecutive objects share the reader and the string of their type.
+ * Returns a function that validates an object like `readObject`, but does not decode its state. The function reads from
+ * `start` to `end`, and returns a view of the object's encoded body as `value`. Consecutive objects share one reader
+ * and one string for their type.
  */
 export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: number) => EncodedObject {
   let prefix = "";
@@ -159,12 +165,14 @@ export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: n
   };
 }
 
-/** Reading `buffer` is a call into the runtime, which `subarray` would repeat for each object. */
+/**
+ * Caches `buffer` and `byteOffset`. Reading `buffer` calls into the V8 runtime, which `subarray` would do per object.
+ */
 function openChunk(bytes: Uint8Array): Chunk {
   return { bytes, r: new ValueReader(bytes), buffer: bytes.buffer, byteOffset: bytes.byteOffset };
 }
 
-/** Takes the bytes of `writeObject`. */
+/** Hashes an object from the bytes that `writeObject` has written. */
 export function hashOfObject(content: Uint8Array): number {
   return mix32(crc32(content));
 }
@@ -181,7 +189,7 @@ function readEncodedState(r: ValueReader): string {
   return r.latin1Since(start);
 }
 
-/** The references must be the rest of the input. */
+/** Reads an object's `ObjectRefs`, which must be the rest of the input. */
 export function readRefs(r: ValueReader): ObjectRefs {
   const [collections, entries] = [r.items(readHead), r.items(() => r.text())];
   return { collections, entries, incarnation: r.isAtEnd ? 0 : r.varint(), baseVersion: r.isAtEnd ? 0 : r.varint() };
@@ -194,7 +202,10 @@ function readHead(r: ValueReader): CollectionHead {
 /** The heap of a `Stored` itself: a header of three words, and its fields. */
 const STORED_BYTES = 88;
 
-/** The hash of an object is calculated once for each revision that is asked for. */
+/**
+ * Returns the functions with which a table encodes, hashes and measures objects. A hash is calculated on demand, and at
+ * most once per revision.
+ */
 export function objectKind(): ObjectKind<Stored> {
   const [w, name] = [new ValueWriter(), new ValueWriter()];
   const names = new Set<string>();
@@ -205,7 +216,7 @@ export function objectKind(): ObjectKind<Stored> {
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
     leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipTree(readerOf(content)) : 0),
-    // Reading `state` decodes it, so that its first use cannot make it larger than the cache has counted.
+    // Reading `state` here decodes it. Otherwise its first use would make it larger than the cache has counted.
     memoryOf({ key, state, refs }) {
       const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
       return { heapBytes: STORED_BYTES + heapBytes, gapBytes, outsideBytes };
@@ -213,7 +224,10 @@ export function objectKind(): ObjectKind<Stored> {
   };
 }
 
-/** The value of a row has one character per byte, because a string costs less memory than an array. */
+/**
+ * The functions with which a table encodes, hashes and measures rows. A row's value is a string with one character per
+ * byte, because a string costs less memory than an array.
+ */
 export const ROW_KIND: ValueKind<string> = {
   hash: (prefix, key, value) => mix32(crc32(value, crc32(`${prefix} ${key.length} ${key}`))),
   encode: bytesOfRow,
@@ -235,12 +249,12 @@ export function bytesOfRow(value: string): Uint8Array {
  */
 const MARK = "\u00ff";
 
-/** A row that has a version keeps it. */
+/** Prefixes a row with the version that wrote it, unless the row already has a version. */
 export function withVersion(row: string, version: number): string {
   return row.startsWith(MARK) ? row : `${MARK}${version} ${row}`;
 }
 
-/** The encoded value of a stored row. */
+/** Returns the encoded value of a stored row, without its version prefix. */
 export function valueOfRow(row: string): string {
   return row.startsWith(MARK) ? row.slice(row.indexOf(" ") + 1) : row;
 }

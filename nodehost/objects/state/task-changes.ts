@@ -28,7 +28,7 @@ export interface TaskChange {
   readonly kind: typeof TaskKind.Timer | typeof TaskKind.Expiry | typeof TaskKind.Effect;
   /** The name of the timer, or the id of the effect. */
   readonly label: string;
-  /** `null` cancels. */
+  /** The time at which the timer or effect is due. `null` cancels it. */
   readonly dueMs: number | null;
   readonly name: string;
   readonly args: Uint8Array;
@@ -41,11 +41,17 @@ export interface Claim {
   readonly attempt: number;
 }
 
-/** The end of an attempt. With none of these fields, the effect is over and the application wants no completion. */
+/**
+ * Reports the end of an attempt. If none of the optional fields is set, the effect has ended and the application has no
+ * handler for its result.
+ */
 export interface Report extends Claim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
-  /** The replica that was stopped on purpose. Its attempt does not count, and the next one is due immediately. */
+  /**
+   * The id of the replica that gave up the attempt for a planned stop. The attempt does not count, and the next one is
+   * due immediately.
+   */
   readonly requeuedBy?: number | undefined;
   /** Set if the effect has failed permanently, and has no `failed` handler. */
   readonly givenUp?: FinalFailure | undefined;
@@ -57,7 +63,10 @@ export interface Stall {
   readonly untilMs: number;
 }
 
-/** One entry of effects: the attempts that a replica claims, and the results of those that have ended. */
+/**
+ * The content of an `Effects` log entry: the attempts that a replica claims, and the results of attempts that have
+ * ended.
+ */
 export interface AttemptBatch {
   readonly replicaId: number;
   readonly claims: readonly Claim[];

@@ -2,8 +2,8 @@
  * The tasks of a shard (task.ts): alarms, messages that have arrived, timers that are due, and effects. Part of the
  * shard's replicated state.
  *
- * Invariant: an id is never used again. An outcome fits only while its tasks exist, and removes them, so each task
- * takes effect once, however often it runs.
+ * Invariant: a task id is never reused. An outcome is applied only if the tasks that it ran still exist, and it removes
+ * them. So each task takes effect once, however often it runs.
  */
 
 import { assertNever } from "../../../shared/assert.js";
@@ -56,7 +56,7 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
  * highest time of a Date.
  */
 export const NEVER_MS = 8.64e15;
-/** The time of a task that runs when a host has its version (run/gate.ts). */
+/** The special due time of a task that waits until a host has the type version that the task needs (run/gate.ts). */
 export const AWAITS_VERSION_MS = NEVER_MS - 2;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
@@ -70,16 +70,16 @@ export interface TaskListener {
   onEffectGone(task: Task): void;
 }
 
-/** Makes the provenance of work that was stored without any. Undefined below feature level 4. */
+/** Derives the provenance of a task that was stored without one. Returns undefined below feature level 4. */
 export type OldProvenance = (task: NewTask, dueMs: number) => Provenance | undefined;
 
 export class TaskStore {
   readonly #tasks = new Map<number, Task>();
-  /** By type and key. */
+  /** The alarms, by object type and key. */
   readonly #alarms = new Map<string, Task>();
-  /** By incarnation and name. */
+  /** The timers that have become tasks, by their object's incarnation and their name. */
   readonly #timers = new Map<string, Task>();
-  /** Ids of the tasks that end with their object, by its incarnation. */
+  /** The ids of the tasks that are removed together with their object, by the object's incarnation. */
   readonly #owned = new Map<number, Set<number>>();
   readonly #listener: TaskListener | undefined;
   readonly #oldProvenance: OldProvenance | undefined;
@@ -92,7 +92,7 @@ export class TaskStore {
   #parkedBytes = 0;
   #parked = 0;
   #effects = 0;
-  /** Length of the errors of failed tasks. */
+  /** The total length of the error messages of failed tasks, in characters. */
   readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
 
@@ -115,7 +115,7 @@ export class TaskStore {
     return this.#timers.size;
   }
 
-  /** Number of effects, with those whose `done` or `failed` has not run yet. */
+  /** The number of effects, including those whose `done` or `failed` has not run yet. */
   get effects(): number {
     return this.#effects;
   }
@@ -129,7 +129,7 @@ export class TaskStore {
     return this.#messageBytes;
   }
 
-  /** Size of the messages that have failed. They are parked outside the budget of the others. */
+  /** The size of the messages whose command has failed. They are "parked": they do not count in `messageBytes`. */
   get parkedBytes(): number {
     return this.#parkedBytes;
   }
@@ -153,7 +153,7 @@ export class TaskStore {
     return this.#alarms.get(`${type} ${key}`);
   }
 
-  /** `null` clears the alarm. */
+  /** Sets or replaces an object's alarm. `null` clears the alarm. */
   setAlarm(type: string, key: string, dueMs: number | null, provenance?: Provenance): void {
     this.remove(this.alarmOf(type, key)?.id ?? 0);
     if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING, provenance }, dueMs);
@@ -176,7 +176,7 @@ export class TaskStore {
     this.#listener?.onTask(task);
   }
 
-  /** Call it when the shard reaches feature level 4. The listener is not told. */
+  /** Gives every task a provenance, when the shard reaches feature level 4. The listener is not notified. */
   addProvenance(): void {
     for (const old of this.#tasks.values()) {
       this.#track(old, -1);
@@ -190,8 +190,8 @@ export class TaskStore {
   }
 
   /**
-   * Changes an effect. It keeps its id over all attempts, so that a host that it has crashed can identify it after a
-   * restart.
+   * Updates an effect. The effect keeps its task id across attempts, so that a host that crashed while running it can
+   * identify it after the restart.
    */
   replace(
     old: EffectTask,
@@ -287,8 +287,8 @@ export class TaskStore {
 }
 
 /**
- * Gives every task one of two hidden classes, which keeps the code that reads tasks fast. A plain message with the name
- * `ALARM` is an alarm, because their bytes do not differ.
+ * Builds a task object. Every task gets one of only two V8 hidden classes, which keeps the code that reads tasks fast.
+ * A plain message with the name `ALARM` becomes an alarm, because both have the same encoding.
  */
 function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, provenance = given.provenance): Task {
   const { kind, type, key, name, args } = given;
@@ -324,7 +324,7 @@ export function isMessage(task: Task): task is Envelope & Progress {
   return task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply;
 }
 
-/** True for a task that ends with the incarnation of its object. */
+/** True for a task that is deleted when its object is removed or replaced. */
 function isOwned(task: Task): task is Exclude<Extract<Task, { incarnation: number }>, { asker: unknown }> {
   return task.kind !== TaskKind.Message && task.kind !== TaskKind.Alarm && task.kind !== TaskKind.Ask;
 }
@@ -347,7 +347,7 @@ export function objectOf({ type, key }: Pick<Message, "type" | "key">): string {
   return `${type} ${key}`;
 }
 
-/** Type and command, for messages to people. */
+/** Returns "type.method" for a task, for use in logs and error messages. */
 export function methodOf({ type, name }: Pick<Message, "type" | "name">): string {
   return `${type}.${shownName(name)}`;
 }
@@ -368,7 +368,7 @@ export function writeTask(w: ValueWriter, task: Task): ValueWriter {
   return writeExtension(w, task);
 }
 
-/** The task must be the rest of the input. */
+/** Reads a task, which must be the rest of the input. */
 export function readTask(r: ValueReader): Task {
   const message = readMessage(r);
   const progress = { id: r.varint(), dueMs: r.varint(), failures: r.varint(), error: r.text() };

@@ -28,15 +28,18 @@ export const ALARM = "";
 /** The name of the task that removes an object, and the label of its timer. `schedule` refuses this label. */
 export const EXPIRY = "expireAt";
 export const EXPIRY_LABEL = "";
-/** The code with which an operator's drop reaches the application. */
+/** The error code that the application receives when an operator drops an ask or an effect. */
 export const DROPPED = "dropped";
 /** The code of an effect that a command has canceled. */
 export const CANCELED = "canceled";
 
-/** The first two have the values of `AnswerKind`. */
+/** How an effect or an ask has ended. `Returned` and `Refused` have the same values as in `AnswerKind`. */
 export const CompletionKind = { Returned: 0, Refused: 1, Unknown: 2 } as const;
 
-/** The end of an effect or of an asked command. The value of an unknown outcome is the text of its error. */
+/**
+ * The result of an effect, or of a command that was called with `ask`. For the kind `Unknown`, the value is the error
+ * message.
+ */
 export interface Completion {
   readonly kind: number;
   readonly code: string;
@@ -44,16 +47,19 @@ export interface Completion {
 }
 
 interface Work extends Message {
-  /** Every task has one from feature level 4 on. Messages in flight may lack it. */
+  /**
+   * The task's type version and id seed. Every task has a provenance from feature level 4 on, but messages in flight
+   * may not.
+   */
   readonly provenance?: Provenance | undefined;
 }
 
-/** Made by `send`. */
+/** A one-way message, created by `send`. */
 interface PlainMessage extends Work {
   readonly kind: Kind["Message"];
 }
 
-/** Made by `wakeAt`. */
+/** An object's alarm, set by `wakeAt`. */
 interface Alarm extends Work {
   readonly kind: Kind["Alarm"];
 }
@@ -65,30 +71,33 @@ interface Extended<Of> extends Work {
   readonly label: string;
 }
 
-/** A message whose sender wants the answer. The label is the asker's command that takes the reply. */
+/** A message whose sender wants the answer. The label names the sender's command that receives the reply. */
 export interface Ask extends Extended<Kind["Ask"]> {
-  /** The version is that of the reply's provenance. */
+  /** The object that sent the ask. Its `version` becomes the version in the reply's provenance. */
   readonly asker: Pick<Message, "type" | "key"> & { readonly version?: number | undefined };
 }
 
-/** Carries the answer to an ask back. The label is the key that was asked. */
+/** Carries the answer to an ask back to its sender. The label is the key of the object that answered. */
 interface Reply extends Extended<Kind["Reply"]> {
   readonly completion: Completion;
 }
 
-/** Made by `schedule`, once it is due. The label is the name of the timer. */
+/** A timer from `schedule` that has become due. The label is the name of the timer. */
 type Timer = Extended<Kind["Timer"]>;
 
-/** Made by `expireAt`, once it is due. */
+/** An expiry from `expireAt` that has become due. */
 type Expiry = Extended<Kind["Expiry"]>;
 
-/** Made by `start`. The label is the id of the effect. */
+/** An effect, created by `start`. The label is the id of the effect. */
 export interface Effect extends Extended<Kind["Effect"]> {
   /** Number of attempts that have been claimed. */
   readonly attempts: number;
-  /** The replica that has claimed the last attempt, until that has ended; otherwise 0. */
+  /** The id of the replica that has claimed the current attempt, or 0 if no attempt is running. */
   readonly runner: number;
-  /** Number of the claimed attempts that were requeued. Undefined if none was. */
+  /**
+   * The number of attempts that a planned stop has requeued, and that therefore do not count. Undefined if there are
+   * none.
+   */
   readonly uncounted?: number | undefined;
 }
 
@@ -97,7 +106,7 @@ interface Result extends Extended<Kind["Result"]> {
   readonly completion: Completion;
 }
 
-/** The kinds that travel between objects. */
+/** The kinds of tasks that one object sends to another. */
 export type Envelope = PlainMessage | Ask | Reply;
 
 /** A task before it has an id and a time (task-store.ts). */
@@ -110,17 +119,20 @@ export function plainMessage({ type, key, name, args }: Message, provenance?: Pr
   return { kind: TaskKind.Message, type, key, name, args, provenance };
 }
 
-/** True for a message in the form of version 0.2. */
+/** True for a plain message without provenance, which is encoded in the format of Drumline 0.2. */
 export function isBare({ kind, provenance }: Envelope): boolean {
   return kind === TaskKind.Message && provenance === undefined;
 }
 
-/** The name of a task's method as people know it. */
+/** Returns the name of a task's method for display: "alarm" for an alarm, whose stored name is empty. */
 export function shownName(name: string): string {
   return name === ALARM ? "alarm" : name;
 }
 
-/** The tasks of an effect are named "charge.run", "charge.done" and "charge.failed". */
+/**
+ * Returns the effect's name from a task name. For example, "charge.run", "charge.done" and "charge.failed" give
+ * "charge".
+ */
 export function effectOf({ name }: Pick<Message, "name">): string {
   return name.slice(0, name.lastIndexOf("."));
 }
@@ -134,7 +146,7 @@ export function isOfEffect<Given extends NewTask>(task: Given): task is Extract<
   return task.kind === TaskKind.Effect || task.kind === TaskKind.Result;
 }
 
-/** The completion of an effect that may have happened. */
+/** Builds the completion for an effect of which it is not known whether it has happened. */
 export function unknownOutcome(code: string, text: string): Completion {
   return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
 }
@@ -173,7 +185,10 @@ export function readCompletion(r: ValueReader): Completion {
   return { kind, code: r.text(), value: new Uint8Array(r.blob()) };
 }
 
-/** Writes nothing for a plain message or an alarm without provenance, so that their frames keep the form of 0.2. */
+/**
+ * Writes the fields that are specific to a task's kind. Writes nothing for a plain message or an alarm without
+ * provenance, so that their frames keep the format of Drumline 0.2.
+ */
 export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
   const { provenance } = task;
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm)
@@ -197,7 +212,9 @@ export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
   }
 }
 
-/** Reads the extension of this message, or the u8 0 of a plain one. */
+/**
+ * Reads the kind-specific fields that follow `message`, and returns the task. A plain message has just a u8 0 there.
+ */
 export function readExtension(r: ValueReader, message: Message): NewTask {
   const stored = r.u8();
   const kind = stored & ~HAS_PROVENANCE;
@@ -214,7 +231,8 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
     case TaskKind.Result:
       return { kind, type, key, name, args, provenance, incarnation, label, completion: readCompletion(r) };
     case TaskKind.Effect: {
-      // An effect is never sent, so its extension ends the frame of a snapshot.
+      // An effect is stored only in snapshots, where these fields end the frame. So `isAtEnd` detects the optional
+      // field.
       const [attempts, runner, uncounted] = [r.varint(), r.varint(), r.isAtEnd ? undefined : r.varint()];
       return { kind, type, key, name, args, provenance, incarnation, label, attempts, runner, uncounted };
     }
@@ -235,7 +253,7 @@ export function readPlainMessage(r: ValueReader): Envelope {
   return plainMessage(readMessage(r));
 }
 
-/** `message` is the beginning of the envelope, if the caller has read that already. */
+/** Reads a message, ask or reply. Pass `message` if its common fields have been read already. */
 export function readEnvelope(r: ValueReader, message = readMessage(r)): Envelope {
   const task = readExtension(r, message);
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply) return task;

@@ -57,8 +57,8 @@ export class TimerRows {
   }
 
   /**
-   * True if a timer is due. It reads the table only if the cached earliest time has come, and that timer has been
-   * removed.
+   * True if a timer is due. It reads the table only if the cached earliest time has passed and may be stale, because
+   * the earliest timer was removed.
    */
   hasDue(now: number): boolean {
     return this.#earliestMs <= now && this.firstDueMs <= now;
@@ -93,7 +93,9 @@ export class TimerRows {
     if (this.#rows.set(HELD_TIMERS, heldKeyOf(timer), "")) this.#heldCount += 1;
   }
 
-  /** Releases the earliest held timers of one object, and returns their times. */
+  /**
+   * Lets up to `limit` of an object's suspended timers become due again, earliest first, and returns their due times.
+   */
   release(incarnation: number, limit: number): number[] {
     const start = encodeNumber(incarnation);
     return this.#rows.keys(HELD_TIMERS, under(start, {}), limit).map((key) => {
@@ -120,7 +122,7 @@ export class TimerRows {
     this.deleteRow(encodeNumber(incarnation) + label);
   }
 
-  /** Takes a key under the prefix `timers`, and returns the timer that it had. */
+  /** Deletes the timer with this key under the prefix `timers`, and returns it. */
   deleteRow(key: string): Timer | undefined {
     const timer = this.#read(key);
     if (timer === undefined) return undefined;

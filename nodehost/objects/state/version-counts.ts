@@ -6,7 +6,8 @@
  *   versions  type, " ", version → the number in decimal digits. No code is older than version 1, which is not counted
  *   census    type → the first key that is not counted yet, for objects from before level 4
  *
- * Invariant: a count covers exactly the objects before the key of the recount, and all if the type has none.
+ * Invariant: while a type is being recounted, its counts cover exactly the objects before its `census` key. Otherwise
+ * they cover all its objects.
  */
 import { justAfter, startingWith } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
@@ -16,13 +17,15 @@ import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
 const VERSIONS = "versions";
 /** The stored prefix of the rows that hold the progress of a recount. */
 const RECOUNT = "census";
-/** These numbers decide what an entry does, so they must not change. */
+/** Limits the objects that one entry counts. All replicas must apply an entry alike, so these must never change. */
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
 export class VersionCounts {
   readonly #objects: Table<Stored>;
   readonly #rows: Table<string>;
-  /** The prefix `census`, decoded. */
+  /**
+   * The decoded rows under the prefix `census`: for each type that is being recounted, the first key not counted yet.
+   */
   readonly #uncounted = new Map<string, string>();
 
   constructor(objects: Table<Stored>, rows: Table<string>) {
@@ -46,7 +49,7 @@ export class VersionCounts {
     return newer.reduce((sum, name) => sum + Number(this.#rows.get(VERSIONS, name)), 0);
   }
 
-  /** An object has gone from one version to another. 0 stands for an object that does not exist. */
+  /** Updates the counts when an object changes its version. Version 0 stands for an object that does not exist. */
   move({ type, key }: Stored, from: number, to: number): void {
     const first = this.#uncounted.get(type);
     if (first !== undefined && key >= first) return;
@@ -58,7 +61,7 @@ export class VersionCounts {
     this.#setUncounted(type, "");
   }
 
-  /** Counts the next page of a recount. */
+  /** Counts the next page of the objects of this type that were written before feature level 4. */
   count(type: string): void {
     const from = this.#uncounted.get(type);
     if (from === undefined) return;

@@ -7,7 +7,7 @@ import { decodeRecord } from "./records.js";
 
 class StoreChecker implements RecordChecker {
   #summary: Summary | undefined;
-  /** By the number of the table. */
+  /** The record count and hash sum that were found so far, by table number. */
   readonly #found = new Map<number, { count: number; sum: number }>();
 
   add(key: Buffer, value: Buffer): void {

@@ -31,20 +31,23 @@ import type { SlotCache } from "./slot-cache.js";
 const VERSION = 1;
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 const SUMMARY = nameOf(0, "", "");
-/** Records that are checked between two turns of the event loop. */
+/** The number of records that are checked before yielding to the event loop. */
 const CHECKED_RECORDS = 2_000;
 /**
  * Free pages that are reserved for deletions, in bytes and as a share of the file. Even a deletion needs them, because
  * a commit copies each page that it changes.
  */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
-/** A larger store is read ahead even while it seems cached, because catching up later would stall its scan for too long. */
+/**
+ * A scan of a store above this size always uses read-ahead, even if the file seems to be in the page cache. Starting
+ * the read-ahead only after a cache miss would stall the scan for too long.
+ */
 const LATE_READ_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
 
 export interface Summary {
   readonly version: number;
   readonly isComplete: boolean;
-  /** The totals of each table. The name of the field is stored. */
+  /** The totals of each table. The field name is part of the stored format, so it must not change. */
   readonly sheets: readonly Totals[];
 }
 
@@ -82,7 +85,7 @@ export class DiskStore {
   }
 
   /**
-   * Opens the store, and verifies all records only if the file is suspect. Rejects with DL_ERR_LOGDB_CORRUPT,
+   * Opens the store, and verifies all records only if the file is marked as unclean. Rejects with DL_ERR_LOGDB_CORRUPT,
    * DL_ERR_VERSION or DL_ERR_DISK_FULL.
    */
   static open(directory: string, cache: SlotCache, onDamage: OnDamage, open = lmdbOpener({})): Promise<DiskStore> {
@@ -135,12 +138,15 @@ export class DiskStore {
     return this.#lmdb.isUnchecked?.() === true;
   }
 
-  /** Reads ahead of `read`, which iterates the views of the tables in their order. */
+  /** Runs `read` with file read-ahead. `read` must iterate over the views of the tables in table order. */
   scan(read: Parameters<Records["scan"]>[0]): Promise<void> {
     return this.#records.scan(read, () => this.#committedBytes > LATE_READ_AHEAD_BYTES_MAX || this.isCold);
   }
 
-  /** Returns the next table. They must be asked for in the same order after each `open` and `clear`. */
+  /**
+   * Opens the next table. Tables are identified by position, so they must be opened in the same order after each `open`
+   * and `clear`.
+   */
   table<Value>(kind: ValueKind<Value>): DiskTable<Value> {
     const at = this.#tables.length;
     const place = { number: at + 1, records: this.#records, cache: this.#cache };

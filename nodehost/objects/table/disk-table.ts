@@ -1,6 +1,7 @@
 /**
- * A table in LMDB, with slots in memory in front of it. A slot is either clean, and then in the cache, or changed. A
- * value is encoded only when it is written, so an object that changes often costs what it costs in memory.
+ * A table in LMDB, with an in-memory "slot" for each key that was used recently. A slot is either clean, and then in
+ * the cache, or changed. A value is encoded only when it is committed, so an object that changes often costs no more
+ * than in an in-memory table.
  *
  * Invariant: a changed slot stays in memory until a transaction with its current value is durable. So it does not
  * matter whether a read of LMDB sees a transaction in flight.
@@ -31,7 +32,10 @@ class Prefix<Value> {
   readonly name: string;
   readonly kind: ValueKind<Value>;
   readonly slots = new Map<string, Slot<Value>>();
-  /** The keys of changed slots that exist. LMDB may not have them yet, or a gap may hide them. */
+  /**
+   * Keys that were added since the last commit. A scan of LMDB may miss them: they are not there yet, or lie in one of
+   * the `gaps`.
+   */
   readonly added = new SortedKeys();
   /** Runs of deleted keys that LMDB still has. */
   readonly gaps = new KeyGaps();
@@ -48,12 +52,12 @@ class Slot<Value> extends CachedSlot {
   readonly key: string;
   /** Undefined if the key does not exist. */
   value: Value | undefined;
-  /** This key's share of the table's sum, and the value from which it was calculated. */
+  /** This key's contribution to the table's hash sum, and the value from which that hash was calculated. */
   hash = 0;
   hashed: Value | undefined;
   /** Size of the body in LMDB. */
   encodedBytes = 0;
-  /** True if the slot had passed its trial in the cache (slot-cache.ts) when it was changed. */
+  /** True if the slot was past its trial period in the cache (slot-cache.ts) when it was changed. */
   wasKept = false;
   isChanged = false;
   isAdded = false;
@@ -83,7 +87,7 @@ class Slot<Value> extends CachedSlot {
 }
 
 export interface TablePlace {
-  /** The first byte of its records' names. */
+  /** The table's number, which is the first byte of its LMDB keys. */
   readonly number: number;
   readonly records: Records;
   readonly cache: SlotCache;
@@ -117,7 +121,7 @@ export class DiskTable<Value> implements Table<Value> {
     return this.#changed.size;
   }
 
-  /** The pages that the records from `load` fill in LMDB's memory. */
+  /** Estimated bytes of LMDB pages that the uncommitted records from `load` occupy in memory. */
   get loadedPageBytes(): number {
     return this.#loadedPageBytes;
   }
@@ -139,8 +143,8 @@ export class DiskTable<Value> implements Table<Value> {
   }
 
   /**
-   * Adds a key that the table lacks, without decoding its value or giving it a slot. Nothing may read or change the table
-   * until the next `write` is durable. The bytes must stay as they are.
+   * Bulk-loads a key that is not in the table yet, without decoding or caching its value. Nothing may read or change
+   * the table until the next `write` is durable. The caller must not modify the bytes afterwards.
    */
   load({ prefix, key, value: body }: Entry<Uint8Array>, hash: number): void {
     this.#loaded.push({ name: nameOf(this.#place.number, prefix, key), hash, body });
@@ -226,7 +230,10 @@ export class DiskTable<Value> implements Table<Value> {
     return { counts: this.counts(), sum: this.#sum };
   }
 
-  /** Writes all changes, within a batch and after `totals`. Returns the function to call when they are durable. */
+  /**
+   * Writes all changes. Must be called within an LMDB batch, after `totals`. Returns a function that must be called
+   * once the changes are durable.
+   */
   write(): () => void {
     const { number, records, cache } = this.#place;
     const [bytes, pageBytes] = [this.#changedBytes, this.#loadedPageBytes];
@@ -261,7 +268,7 @@ export class DiskTable<Value> implements Table<Value> {
     };
   }
 
-  /** Removes its slots from the cache. The table must not be used again. */
+  /** Removes the table's slots from the shared cache. The table must not be used again. */
   release(): void {
     for (const { slots } of this.#prefixes.values()) for (const slot of slots.values()) this.#place.cache.delete(slot);
     this.#prefixes.clear();

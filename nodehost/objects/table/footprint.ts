@@ -6,7 +6,10 @@ import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
  * keys.
  */
 const ENTRY_HEAP_BYTES = 80;
-/** The same for an entry of a page (pages.ts): its head, and its share of the page's own heap. */
+/**
+ * The heap overhead of an entry that is packed into a page (pages.ts): its header, and its share of the page's
+ * overhead.
+ */
 const PAGED_HEAP_BYTES = 10;
 
 export interface Footprint extends MemoryUse {
@@ -19,7 +22,7 @@ export class Footprints implements Footprint {
   gapBytes = 0;
   outsideBytes = 0;
 
-  /** `sign` is 1 to add the key, and -1 to remove it. */
+  /** Counts the memory of a key. `sign` is 1 to add the key, and -1 to remove it. */
   addKey({ length }: string, sign: number, isPaged = false): void {
     this.encodedBytes += sign * length;
     this.heapBytes += sign * ((isPaged ? PAGED_HEAP_BYTES : ENTRY_HEAP_BYTES) + length);

@@ -9,7 +9,9 @@ import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
 const WORD = 8;
 /** Header of a string, a bigint or a backing store. */
 const HEADER = 16;
-/** A number that is not a small integer has a box of 16 bytes, except in some arrays of numbers. */
+/**
+ * Estimated bytes for a number that is not a small integer. V8 boxes it in 16 bytes, except in some arrays of numbers.
+ */
 const BOX = 12;
 const ARRAY = 32;
 /** An array that grows reserves half its length again, plus this many elements. */
@@ -20,7 +22,7 @@ const INLINE_FIELDS = 4;
 const FAST_FIELDS = 19;
 const HASH_TABLE = 64;
 const HASH_ENTRY = 24;
-/** The hidden class for a name that other objects do not have. */
+/** The size of the hidden class that V8 creates for a property name that other objects do not have. */
 const HIDDEN_CLASS = 120;
 /**
  * V8 stores integer keys densely, as in an array, if the first key is below `DENSE_FIRST` and the last is below

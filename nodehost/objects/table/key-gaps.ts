@@ -14,7 +14,7 @@ interface Gap {
 }
 
 export interface KeySource {
-  /** The keys of the range in its direction, also the hidden ones. */
+  /** Returns the keys of the range in its scan direction, including the hidden keys. */
   read(range: KeyRange): Iterable<string>;
   isHidden(key: string): boolean;
 }
@@ -25,7 +25,8 @@ export class KeyGaps {
 
   /** The keys of the range that are not hidden, without those in gaps. */
   *scan(source: KeySource, range: KeyRange): Generator<string> {
-    // A run at the start of the range begins at its bound, so that the next scan jumps before it reads anything.
+    // If the range starts with hidden keys, extend their gap back to the range's bound. The next scan can then skip the
+    // gap before it reads anything.
     const bound = range.reverse === true ? range.to : (range.from ?? "");
     let start = bound === undefined ? undefined : (this.#touching(bound) ?? { from: bound, to: bound });
     let run: Gap | undefined;
@@ -50,7 +51,7 @@ export class KeyGaps {
     if (run !== undefined) this.#add(run);
   }
 
-  /** Call it when the key is no longer hidden. */
+  /** Removes a key from its gap. Must be called when the key is no longer hidden. */
   reveal(key: string): void {
     const gap = this.#around(key);
     if (gap === undefined) return;
@@ -94,7 +95,7 @@ export class KeyGaps {
   }
 }
 
-/** What is left of the range after the gap, in its direction. */
+/** Returns the part of the range that lies beyond the gap, in the range's scan direction. */
 function behind(gap: Gap, { from, to, reverse }: KeyRange): KeyRange {
   return reverse === true ? { from, to: gap.from, reverse } : { from: gap.to, to, reverse };
 }

@@ -22,11 +22,14 @@ import { CachedSlot, type SlotCache } from "./slot-cache.js";
 const STEP_BYTES = 64 * 1024;
 /** The heap of a `Slot` itself. */
 const SLOT_BYTES = 150;
-/** Up to this size no tree is much smaller than its string, so the tree is not measured. */
+/**
+ * A value whose encoding has at most this size is always stored encoded, without measuring its decoded form, which
+ * cannot be much smaller.
+ */
 const SMALL_BYTES = 256;
 /**
- * A value stays a tree unless the tree is at least this many times as large as its string. Changing the form doubles a
- * value's memory while a view holds the other form, so the saving must be worth that.
+ * An uncached value stays decoded, as a tree, unless the tree is at least this many times as large as its encoding.
+ * Changing the form doubles a value's memory while a view keeps the other form alive, so the saving must be worth that.
  */
 const TREE_RATIO_MAX = 1 + 1 / 64;
 /**
@@ -38,11 +41,11 @@ const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 export interface ObjectKind<Value> extends ValueKind<Value> {
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
-  /** A lower bound of the heap that `memoryOf` would count, for which the value need not be decoded. */
+  /** Returns a lower bound for the heap bytes that `memoryOf` would count, without decoding the value. */
   leastHeapOf?(value: Value): number;
 }
 
-/** A value whose resting form is a tree. */
+/** A value that stays decoded outside the cache, because encoding it would save almost no heap. */
 class Tree<Value> implements Footprint {
   readonly value: Value;
   readonly encodedBytes: number;
@@ -67,9 +70,11 @@ class Prefix<Value> {
   readonly kind: ObjectKind<Value>;
   readonly footprints: Footprints;
   readonly pages = new Pages();
-  /** The values that are in use, or too large for a page. A slot hides the entry of its key in the pages. */
+  /**
+   * The values that are cached, or too large for a page. A `Slot` here overrides the entry for its key in the pages.
+   */
   readonly items = new Map<string, Item<Value>>();
-  /** The keys that the pages lack. */
+  /** The keys that have no entry in the pages. */
   readonly unpaged = new SortedKeys();
   count = 0;
 
@@ -85,7 +90,7 @@ class Prefix<Value> {
     this.count += 1;
   }
 
-  /** Leaves the pages as they are. */
+  /** Removes a key from the counts and from `unpaged`. It does not remove the key's entry from the pages. */
   deleteKey(key: string, isPaged: boolean): void {
     if (!isPaged) this.unpaged.delete(key);
     this.footprints.addKey(key, -1, isPaged);
@@ -93,7 +98,8 @@ class Prefix<Value> {
   }
 
   /**
-   * Stores a value in its resting form: as this tree, or else as these bytes. Returns true if it went into the pages.
+   * Stores a value outside the cache: as `tree` if that is given, otherwise as `bytes`. Returns true if the value went
+   * into the pages.
    */
   rest(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
     const isPaged = tree === undefined && Pages.fits(key, bytes.length);
@@ -104,19 +110,26 @@ class Prefix<Value> {
   }
 }
 
-/** A value that is in use. */
+/** A decoded value in the cache. */
 class Slot<Value> extends CachedSlot {
   readonly prefix: Prefix<Value>;
   readonly key: string;
-  /** The pages have an entry for its key, perhaps with an older value. */
+  /** True if the pages have an entry for this key, possibly with an older value. */
   isPaged: boolean;
   hasChanged = false;
   value: Value;
-  /** Its encoded string, while that is still valid. Empty if the string is in the pages. */
+  /**
+   * The value's encoding, or undefined if the value has changed since it was encoded. "" if the encoding is in the
+   * pages.
+   */
   body: string | undefined = undefined;
-  /** How it counts in the table's footprint: as a string of this length, or as a tree. */
+  /**
+   * What the value contributes to the table's footprint: the length of its encoding, or the size of its decoded tree.
+   */
   resting: number | Footprint = 0;
-  /** `sizeOf` at the last measurement, and how far that may move until the next one. */
+  /**
+   * The value's `sizeOf` when it was last measured, and by how much that size may change before it is measured again.
+   */
   measuredSize = 0;
   allowance = 0;
 
@@ -128,7 +141,7 @@ class Slot<Value> extends CachedSlot {
     this.isPaged = isPaged;
   }
 
-  /** Updates the table's footprint with this resting form. */
+  /** Replaces this value's contribution to the table's footprint, and decides when to measure the value again. */
   count(resting: number | Footprint): void {
     const { kind, footprints } = this.prefix;
     const [before, bytes] = [encodedBytesOf(this.resting), encodedBytesOf(resting)];
@@ -143,8 +156,9 @@ class Slot<Value> extends CachedSlot {
   }
 
   /**
-   * Writes a small value into its page, and returns true. Most values change only once before their eviction, and their
-   * page is then still in the CPU cache. `size` is `sizeOf` the value.
+   * Writes the value into its page and returns true, if the value is small enough. This happens early because most
+   * values change only once before their eviction, and their page is then still in the CPU cache. `size` is `sizeOf`
+   * the value.
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;
@@ -217,7 +231,7 @@ export class ObjectTable<Value> implements Table<Value> {
     const slot = new Slot(found, key, this.#kind.decode(found.name, key, bytes), item === undefined);
     found.items.set(key, slot);
     slot.body = item ?? "";
-    // The string is counted already.
+    // The footprint already includes the encoded string, so `count` must not add it again.
     slot.resting = bytes.length;
     slot.count(bytes.length);
     this.#cache.add(slot, SLOT_BYTES + roughHeapOf(bytes.length));
@@ -252,8 +266,8 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 
   /**
-   * Sets a value from its encoding. It is decoded only if its tree, which takes at least `leastHeapBytes`, could be its
-   * resting form. Small values load fastest in key order.
+   * Sets a value from its encoding. The value is decoded only if its decoded form, which takes at least
+   * `leastHeapBytes`, could be small enough to be kept instead. Small values load fastest in key order.
    */
   load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
     const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];
@@ -273,7 +287,7 @@ export class ObjectTable<Value> implements Table<Value> {
   delete(prefix: string, key: string): boolean {
     const found = this.#prefixes.get(prefix);
     if (found === undefined || !this.#remove(found, key)) return false;
-    // A restored replica has no empty prefix either, so both keep the same order of prefixes.
+    // Drop the empty prefix. A replica restored from a snapshot would not have it, and both must order prefixes alike.
     if (found.count === 0) this.#prefixes.delete(prefix);
     return true;
   }
@@ -316,7 +330,7 @@ export class ObjectTable<Value> implements Table<Value> {
     return sum;
   }
 
-  /** Removes its slots from the cache, which would otherwise keep the whole table alive. */
+  /** Removes the table's slots from the shared cache, which would otherwise keep the whole table alive. */
   release(): void {
     for (const { items } of this.#prefixes.values()) {
       for (const item of items.values()) if (item instanceof Slot) this.#cache.delete(item);
@@ -347,7 +361,10 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 }
 
-/** The entries as they are now: those of the pages in order, then the others. Slots change, so their values are copied. */
+/**
+ * Returns a point-in-time view of a prefix's entries: those in the pages in key order, then the others. Slots are
+ * mutable, so their current values are captured now.
+ */
 function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): Iterable<Entry<Uint8Array>> {
   const paged = pages.view();
   const changed = new Map<string, Value>();
@@ -377,7 +394,7 @@ function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): 
   };
 }
 
-/** Returns the tree if that should be the value's resting form. */
+/** Returns the value as a `Tree` if it should stay decoded outside the cache, or undefined if it should be encoded. */
 function treeOf<Value>(kind: ObjectKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
   if (encodedBytes <= SMALL_BYTES || !restsAsTree(kind.leastHeapOf?.(value) ?? 0, encodedBytes)) return undefined;
   const memory = kind.memoryOf(value);

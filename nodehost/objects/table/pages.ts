@@ -12,7 +12,9 @@
  */
 import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 
-/** Each change leaves a page of garbage in V8's old generation, so pages are small. */
+/**
+ * The target size of a page. It is small, because each change leaves the old page as garbage in V8's old generation.
+ */
 const PAGE_BYTES = 1_024;
 const ENTRY_BYTES_MAX = PAGE_BYTES / 2;
 /** The bytes between a name and its value: the 0 and the length. */
@@ -27,7 +29,7 @@ export interface PageEntry {
   readonly value: Uint8Array;
 }
 
-/** Where the entry of a key is, or belongs. */
+/** The position at which a key's entry is stored, or would be inserted. */
 interface Position {
   readonly key: string;
   readonly name: string;
@@ -41,9 +43,12 @@ export class Pages {
   #buffer: Buffer | undefined;
   /** The length of the page that `append` is filling in the buffer. */
   #appended = 0;
-  /** An upper bound of all names. */
+  /** An upper bound for the names (escaped keys) of all entries. */
   #highest: string | undefined;
-  /** The last search, until any page changes. A write reads its key first, and so needs only one search. */
+  /**
+   * The result of the last search, cached until any page changes. A write reads its key first, so both share one
+   * search.
+   */
   #found: Position | undefined;
 
   /** True if the entry is small enough for a page. Other entries must not be set. */
@@ -52,7 +57,7 @@ export class Pages {
     return 3 * key.length <= room || nameOf(key).length <= room;
   }
 
-  /** The bytes are valid until the next call of any method. */
+  /** Returns the value of a key. The bytes are valid only until the next call of any method. */
   get(key: string): Uint8Array | undefined {
     const { name, page, at } = this.#find(key);
     if (!hasAt(page, at, name)) return undefined;
@@ -71,7 +76,10 @@ export class Pages {
     if (this.#highest === undefined || name > this.#highest) this.#highest = name;
   }
 
-  /** Like `set`, but much faster. Returns false, and does nothing, unless the key is above all that were ever set. */
+  /**
+   * Like `set`, but much faster, for keys in ascending order. Returns false and does nothing unless the key is greater
+   * than every key that was ever set.
+   */
   append(key: string, value: Uint8Array): boolean {
     const name = nameOf(key);
     if (this.#highest !== undefined && name <= this.#highest) return false;
@@ -89,7 +97,7 @@ export class Pages {
     this.#replace(page, at + page.length - rest);
   }
 
-  /** The pages must not change during the iteration. */
+  /** Yields the keys in the range. The pages must not change during the iteration. */
   *keys({ from = "", to, reverse = false }: KeyRange): Generator<string> {
     const range = { from: this.#pageOf(nameOf(from)), to: to === undefined ? undefined : nameOf(to), reverse };
     for (const page of this.#pages.within(range)) {
@@ -98,7 +106,10 @@ export class Pages {
     }
   }
 
-  /** The entries as they are now, in order and page by page. Their values are valid until the next step. */
+  /**
+   * Returns a point-in-time view of the entries, in key order and page by page. The values of a page are valid only
+   * until the iterator advances.
+   */
   view(): Iterable<readonly PageEntry[]> {
     this.#endAppending();
     const pages = this.#pages.toArray();
@@ -135,7 +146,10 @@ export class Pages {
     return this.#pages.floor(`${name}\u0001`) ?? "";
   }
 
-  /** Replaces a page, or none if it is empty, with the entries at the beginning of the buffer. */
+  /**
+   * Replaces the page `old` with the first `length` bytes of the scratch buffer, and splits it if it is too large. If
+   * `old` is "", this only adds a page.
+   */
   #replace(old: string, length: number): void {
     this.#found = undefined;
     const buffer = this.#scratch();
@@ -154,7 +168,9 @@ function nameOf(key: string): string {
   return isPrintable(key) ? key : key.replace(ESCAPED, escapeUnit);
 }
 
-/** A loop is faster than a regular expression for keys of the usual length. */
+/**
+ * True if the string has only printable ASCII. A loop is faster than a regular expression for keys of the usual length.
+ */
 function isPrintable(text: string): boolean {
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
@@ -163,7 +179,10 @@ function isPrintable(text: string): boolean {
   return true;
 }
 
-/** The first character sorts before or after printable ASCII, as the code unit does. */
+/**
+ * Escapes a code unit as three characters. The first of them sorts before or after printable ASCII, as the code unit
+ * does.
+ */
 function escapeUnit(character: string): string {
   const unit = character.charCodeAt(0);
   return String.fromCharCode(unit < 0x20 ? 4 : 0x80 | (unit >> 14), 0x80 | ((unit >> 7) & 0x7f), 0x80 | (unit & 0x7f));
@@ -175,7 +194,7 @@ function unescapeUnit(text: string): string {
   );
 }
 
-/** Returns the end of the entry. */
+/** Writes an entry into the buffer at the offset `at`, and returns the offset after it. */
 function writeEntry(buffer: Buffer, at: number, name: string, value: Uint8Array): number {
   const head = at + name.length;
   for (let i = 0; i < name.length; i++) buffer[at + i] = name.charCodeAt(i);
@@ -198,7 +217,9 @@ function endOf(page: string, at: number): number {
   return head + HEAD_BYTES + page.charCodeAt(head + 1) + (page.charCodeAt(head + 2) << 8);
 }
 
-/** Negative if the name of the entry is lower than `name`. */
+/**
+ * Compares the name of the entry at the offset `at` with `name`. The result is negative if the entry's name is lower.
+ */
 function compareAt(page: string, at: number, name: string): number {
   for (let i = 0; i < name.length; i++) {
     const difference = page.charCodeAt(at + i) - name.charCodeAt(i);
@@ -211,7 +232,7 @@ function hasAt(page: string, at: number, name: string): boolean {
   return at < page.length && compareAt(page, at, name) === 0;
 }
 
-/** The beginning of the first entry whose name is not lower, or else the end of the page. */
+/** Returns the offset of the first entry whose name is at least `name`, or the page's length if there is none. */
 function placeOf(name: string, page: string): number {
   let at = 0;
   while (at < page.length && compareAt(page, at, name) < 0) at = endOf(page, at);
@@ -225,7 +246,7 @@ function middleOf(entries: string): number {
   return at;
 }
 
-/** The values are views of the buffer. */
+/** Decodes a page. The returned values are views of `buffer`. */
 function entriesOf(page: string, buffer: Buffer): PageEntry[] {
   const entries: PageEntry[] = [];
   const { buffer: memory, byteOffset } = buffer;

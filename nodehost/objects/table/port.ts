@@ -15,10 +15,13 @@ export interface Entry<Value> {
   readonly value: Value;
 }
 
-/** All entries of a table at one moment, in any order, as `encode` gives them. A value is valid until the next step. */
+/**
+ * A point-in-time view of a table's entries, in any order, with encoded values. Each value is valid only until the
+ * iterator advances.
+ */
 export interface TableView extends Iterable<Entry<Uint8Array>> {
   readonly length: number;
-  /** Must be called once. */
+  /** Releases the view. Must be called exactly once. */
   close(): void;
 }
 
@@ -28,13 +31,13 @@ export interface Table<Value> {
   set(prefix: string, key: string, value: Value): boolean;
   /** Returns true if the key existed. */
   delete(prefix: string, key: string): boolean;
-  /** The first `limit` keys of the range, in its direction. */
+  /** Returns the first `limit` keys of the range, in descending order if `range.reverse` is set. */
   keys(prefix: string, range: KeyRange, limit: number): string[];
   /** The number of keys under each prefix that has any. */
   counts(): Map<string, number>;
   /** Resolves when `get` of this key will not wait for the disk. Undefined if the key is probably in memory already. */
   prefetch(prefix: string, key: string): Promise<void> | undefined;
-  /** Later changes do not show in the view. */
+  /** Returns a point-in-time view of the table, which later changes do not affect. */
   view(): TableView;
   /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
   hash(nextStep?: NextStep): Promise<number>;
@@ -43,7 +46,7 @@ export interface Table<Value> {
 /** Tells a table how to hash, encode and measure its values. */
 export interface ValueKind<Value> {
   hash(prefix: string, key: string, value: Value): number;
-  /** The bytes are valid until the next call. */
+  /** Encodes a value. The returned bytes are valid only until the next call. */
   encode(value: Value): Uint8Array;
   decode(prefix: string, key: string, bytes: Uint8Array): Value;
   /** Estimate of the encoded size, which grows when the value does. */
@@ -52,12 +55,12 @@ export interface ValueKind<Value> {
   memoryOf(value: Value): MemoryUse;
 }
 
-/** The usual heap of a decoded value, for when `memoryOf` would cost too much. */
+/** Roughly estimates the heap that a value takes once decoded, for when `memoryOf` would cost too much. */
 export function roughHeapOf(encodedBytes: number): number {
   return 4 * encodedBytes;
 }
 
-/** A string with one character per byte, which costs less memory than an array. */
+/** Converts bytes to a string with one character per byte, which costs less memory than an array. */
 export function latin1Of(bytes: Uint8Array): string {
   return (Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)).toString(
     "latin1",

@@ -28,7 +28,10 @@ const SHORT_BYTES = 64;
 const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
 const APPEND = { append: true } as const;
-/** Appending costs a promise per record. For smaller records it would save less than 7 % of each page. */
+/**
+ * The smallest record that is written in LMDB's append mode. Appending costs a promise per record, and for smaller
+ * records it would save less than 7 % of each page.
+ */
 const APPENDED_BYTES_MIN = 256;
 
 export interface StoredRecord {
@@ -51,7 +54,7 @@ export function nameOf(table: number, prefix: string, key: string): Buffer {
  */
 export class NameReader {
   prefix = "";
-  /** The last name, up to its key. */
+  /** The bytes of the previous name that precede its key: the table number, the prefix and the separator. */
   #start: readonly number[] | undefined;
 
   /** Returns the key, and sets `prefix`. */
@@ -80,7 +83,7 @@ function writeUnits(text: string, bytes: Buffer, start: number): number {
 function readUnits(bytes: Buffer, start: number, end: number): string {
   const short = end - start <= SHORT_BYTES ? asciiOf(bytes, start, end) : undefined;
   const text = short ?? bytes.toString("utf8", start, end);
-  // Only the halves of surrogate pairs are not UTF-8.
+  // The bytes are valid UTF-8 unless they encode surrogate halves, which need the slower decoding below.
   if (!text.includes("\ufffd")) return text;
   const units: number[] = [];
   for (const byte of bytes.subarray(start, end)) {
@@ -111,7 +114,7 @@ function keyOf(name: Buffer): Buffer {
   return Buffer.concat([name.subarray(0, NAME_BYTES), digest.subarray(0, DIGEST_BYTES)]);
 }
 
-/** Gets the error of each read that hits damage, and returns the error to throw. */
+/** Receives the error of each read that hits corrupt data, and returns the error to throw. */
 export type OnDamage = (error: OpError) => OpError;
 
 export class Records {
@@ -131,7 +134,7 @@ export class Records {
     this.#prefetcher = new Prefetcher(lmdb.db);
   }
 
-  /** True while a prefetch is worth its cost. */
+  /** True if the file is probably not in the page cache, so that a prefetch is worth its cost. */
   get isCold(): boolean {
     return this.#lmdb.isCold?.() ?? true;
   }
@@ -208,7 +211,7 @@ export class Records {
     }
   }
 
-  /** The caller must end it with `done`. */
+  /** Begins a read transaction. The caller must end it with `done`. */
   beginRead(): Transaction {
     return this.#lmdb.db.useReadTransaction();
   }
@@ -220,7 +223,10 @@ export class Records {
     return this.#prefetcher.fetch(keyOf(name));
   }
 
-  /** Reads ahead of `read`, which calls `all` for the tables in their order, and awaits `pass` between its steps. */
+  /**
+   * Runs `read` with file read-ahead. `read` must call `all` for the tables in order, and await `pass` between its
+   * steps.
+   */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>, isNeeded?: () => boolean): Promise<void> {
     const before = this.#scanned;
     return withReadAhead(this.#lmdb.mappedFile, (pass) => read(() => pass(this.#scanned - before)), isNeeded);
@@ -231,7 +237,7 @@ export class Records {
     await this.#lmdb.close();
   }
 
-  /** Returns the error to throw. */
+  /** Reports corrupt data, and returns the error to throw. */
   damaged(what: string): OpError {
     return this.#onDamage(new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#lmdb.file}: ${what}`, { outcome: "rejected" }));
   }

@@ -4,7 +4,10 @@ import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.
 import { type Footprint, Footprints } from "./footprint.js";
 import type { Table, TableView, ValueKind } from "./port.js";
 
-/** Reading or replacing a row costs one Map lookup. Only adding or deleting a key updates the order. */
+/**
+ * The rows under one prefix. Reading or replacing a row costs one Map lookup; only adding or deleting a key updates
+ * `order`.
+ */
 interface Prefix {
   readonly rows: Map<string, string>;
   readonly order: SortedKeys;
@@ -49,7 +52,7 @@ export class RowTable implements Table<string> {
     this.#count(prefix, key, value, -1);
     found.rows.delete(key);
     found.order.delete(key);
-    // A restored replica has no empty prefix either, so both keep the same order of prefixes.
+    // Drop the empty prefix. A replica restored from a snapshot would not have it, and both must order prefixes alike.
     if (found.rows.size === 0) this.#prefixes.delete(prefix);
     return true;
   }

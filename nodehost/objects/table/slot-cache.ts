@@ -14,34 +14,37 @@
 import { mix32 } from "../../../shared/codec/mix.js";
 
 /**
- * Maximum number of kept slots. More small values would lengthen every garbage collection, and decoding one again is
- * cheap.
+ * The maximum number of entries in the main cache (`#kept`). More small values would lengthen every garbage collection,
+ * and decoding a small value again is cheap.
  */
 const KEPT_SLOTS_MAX = 128 * 1024;
-/** Beyond this number of slots, a small value is kept only if its key is used again. */
+/** Once the main cache has this many entries, it admits a small value only if its key is used repeatedly. */
 const MANY_SLOTS = 8 * 1024;
 /** Size in bytes of the filter of recent keys, in which each key sets one bit. It is cleared after this many keys. */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
-/** Limits of the slots on trial: their number, and their share of the budget. */
+/** Limits of the trial queue, where new entries stay on probation: its length, and its share of the memory budget. */
 const TRIAL = { slots: 1_024, share: 1 / 16 };
-/** The share of the slots that are kept after their trial, although the cache is full. */
+/** The share of entries that move from the trial queue to the main cache even though the cache is full. */
 const KEPT_SHARE = 1 / 16;
-/** A slot with this many uses during its trial is kept. A single command already causes several uses. */
+/**
+ * An entry with this many uses in the trial queue moves to the main cache. A single command already causes several
+ * uses.
+ */
 const HOT_USES = 8;
-/** A slot of this size is costly to decode, so one use is enough. */
+/** An entry of at least this size is costly to decode, so one use is enough to move it to the main cache. */
 const LARGE_BYTES = 16 * 1024;
 /**
- * Its multiples are spread evenly modulo 1, so the choice of slots cannot resonate with a cycle in the application's
- * accesses.
+ * Used to pick the entries that survive the trial queue of a full cache. The multiples of this ratio are spread evenly
+ * modulo 1, so the choice cannot resonate with a cycle in the application's accesses.
  */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
 /** `tidy` visits every slot once in this many calls, and evicts at most this many bytes per call. */
 const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
 
-/** One key of a table. */
+/** A cache entry ("slot"): the decoded value of one key of a table. */
 export abstract class CachedSlot {
   abstract readonly key: string;
-  /** Each use adds one. */
+  /** The number of recent accesses. The table increments it, and the cache resets it. */
   uses = 0;
   /** The remaining fields belong to the cache. */
   bytes = 0;
@@ -49,7 +52,7 @@ export abstract class CachedSlot {
   older: CachedSlot | undefined = undefined;
   newer: CachedSlot | undefined = undefined;
 
-  /** Estimates the memory that its eviction would free. It may take as long as decoding does. */
+  /** Estimates the memory that evicting this slot would free. This may take as long as decoding the value. */
   abstract weigh(): number;
   /** Called when the cache evicts the slot. */
   abstract evict(): void;
@@ -72,7 +75,10 @@ class Queue {
     this.bytes += bytes;
   }
 
-  /** Clears the links, because those of a dead slot in the old generation would keep young slots alive. */
+  /**
+   * Unlinks a slot. Its own links are cleared too, because a dead slot in V8's old generation would otherwise keep
+   * young slots alive.
+   */
   remove(slot: CachedSlot): void {
     const { older, newer } = slot;
     if (older === undefined) this.oldest = newer;
@@ -86,7 +92,7 @@ class Queue {
 }
 
 export class SlotCache {
-  /** The budget. If it shrinks, `add` and `tidy` evict the excess in small steps. */
+  /** The memory budget of the cache. If it shrinks, `add` and `tidy` evict the excess in small steps. */
   bytesMax: number;
   readonly boundBytes: number;
   readonly #kept = new Queue();
@@ -95,10 +101,10 @@ export class SlotCache {
   #recentKeys = 0;
   #choice = 0;
   #tidyCalls = 0;
-  /** The number of kept slots that the current round of `tidy` has yet to visit. */
+  /** The number of slots in the main cache that the current pass of `tidy` has yet to visit. */
   #untidied = 0;
 
-  /** The host adjusts the budget to its free heap, up to `boundBytes`. */
+  /** `bytesMax` is the initial memory budget. The host adjusts it to its free heap, up to `boundBytes`. */
   constructor(bytesMax: number, boundBytes = Number.POSITIVE_INFINITY) {
     this.boundBytes = boundBytes;
     this.bytesMax = bytesMax;
@@ -109,8 +115,8 @@ export class SlotCache {
   }
 
   /**
-   * `roughBytes` is used instead of `weigh` during a trial. `wasKept` means that the slot had passed its trial, and
-   * only left the cache to be changed.
+   * Adds a slot to the main cache or to the trial queue, where its size counts as `roughBytes` instead of `weigh()`.
+   * `wasKept` means that the slot was in the main cache before, and only left it to be changed.
    */
   add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;
@@ -127,7 +133,7 @@ export class SlotCache {
     this.#evictDownTo(Math.max(this.bytesMax, before - slot.bytes), slot);
   }
 
-  /** The value of a slot in the cache has grown or shrunk. */
+  /** Measures a cached slot again after its value has grown or shrunk, and evicts other slots if necessary. */
   reweigh(slot: CachedSlot): void {
     const before = this.bytes;
     this.delete(slot);
@@ -142,14 +148,16 @@ export class SlotCache {
     if (slot.queue !== undefined) slot.queue.bytes -= freed;
   }
 
-  /** Returns true if the slot had passed its trial. */
+  /** Removes a slot. Returns true if it was in the main cache, not in the trial queue. */
   delete(slot: CachedSlot): boolean {
     const { queue } = slot;
     queue?.remove(slot);
     return queue === this.#kept;
   }
 
-  /** Called ten times a second, it evicts what was not used for a minute or two, and what is above the budget. */
+  /**
+   * Evicts slots that were not used for a minute or two, and slots above the budget. Must be called ten times a second.
+   */
   tidy(): void {
     const leastBytes = this.bytes - TIDY.bytes;
     if (this.bytes > this.bytesMax) {

@@ -1,10 +1,11 @@
 /**
- * Delivers the messages of a shard's outbox to the shards of their targets, on the replica that runs commands. Each
- * target shard has a queue and a budget of its own, so one that is down delays no other.
+ * Delivers the messages in a shard's outbox to the shards of their target objects. It runs only on the runner. Each
+ * target shard has its own queue and budget (a `Link`), so a shard that is down delays no other.
  *
  * Invariant: a batch begins with the oldest message that its target may lack, and has no gaps. The target ignores
- * numbers below its last one, so a message that was overtaken would be lost. So all queues are filled under one map of
- * slots: after a split, message 9 must not reach a child while message 5 waits in the queue for its parent.
+ * message numbers below the last one it received, so a message that was overtaken would be lost. All queues are
+ * therefore filled from the same version of the key-to-shard map: after a split, message 9 must not reach a child while
+ * message 5 waits in the queue for its parent.
  */
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -26,19 +27,19 @@ import type { Inbox } from "./inbox.js";
 
 /** Maximum size of a batch. A single message is always smaller. */
 const BATCH_BYTES = 256 * 1024;
-/** Interval at which a target shard is asked whether its closed objects accept messages again. */
+/** The interval at which a target shard is asked whether its overloaded objects accept messages again. */
 const PROBE_MS = 500;
-/** Interval at which a courier with messages checks whether the map of slots has changed. */
+/** The interval at which a courier with pending messages checks whether the key-to-shard map has changed. */
 const MAP_POLL_MS = 100;
-/** Tasks may fill a link further than callers, so that they drain while callers are refused. */
+/** Tasks may exceed the budget of a target shard's queue by this factor, so that they drain while calls are refused. */
 const TASK_FACTOR = 1.5;
 /** Replies get capacity that asks cannot use, so that two shards that ask each other can keep answering. */
 const REPLY_FACTOR = 2;
-/** When the whole outbox is full, each link gets only this fraction of its budget. */
+/** When the whole outbox is full, the queue for each target shard may use only this fraction of the outbox budget. */
 const SMALL_SHARE = 1 / 256;
 /**
- * If a link's oldest message has waited this long, its newest is expected to wait as long, so the link counts as
- * backlogged.
+ * A target shard's queue counts as backlogged once its oldest message has waited this long, because its newest message
+ * is then expected to wait as long.
  */
 const BACKLOG_MS = 1_000;
 
@@ -62,7 +63,7 @@ export class Courier {
   #unrouted: SentMessage[] | undefined;
   /** The last message number from before this replica became the runner. */
   #inherited = 0;
-  /** The version of the map by which the queues were filled. */
+  /** The version of the key-to-shard map from which the queues were filled. */
   #mapVersion: number | undefined;
 
   constructor(replica: ReplicaPort, election: RunnerElection, inbox: Inbox) {
@@ -78,7 +79,7 @@ export class Courier {
     this.job.wake();
   }
 
-  /** Stops all deliveries. The next step reads the outbox from the machine again. */
+  /** Stops all deliveries. The next step reads the outbox from the state machine again. */
   reset(): void {
     for (const { job } of this.#links.values()) job.stop();
     this.#links.clear();
@@ -92,8 +93,9 @@ export class Courier {
     const outboxMax = budgets.bytesMax("outbox");
     const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
-    // Replies are never held back, so an object that cannot keep up with its replies must not ask for more. A task is
-    // not blocked by waiting messages, because those may be waiting for this very task.
+    // Refuse an ask if the asking object is itself overloaded: replies are never held back, so an object that cannot
+    // keep up with them must not ask for more. A task is refused only for failed messages, not for waiting ones,
+    // because those may be waiting for this very task.
     const closed =
       asker && this.#inbox.closed().filter(({ stops }) => sender === Sender.Caller || stops === Sender.Task);
     const own = closed && closedReason(closed, asker, sender);
@@ -111,7 +113,10 @@ export class Courier {
     return closedReason(link.closed, message, sender);
   }
 
-  /** The used share of the budget for callers' messages, of the fullest link or of the whole outbox. */
+  /**
+   * How full the outbox is, as a fraction of the budget for messages from calls: the higher of the values for the
+   * fullest target shard and for the whole outbox.
+   */
   get fullness(): number {
     const { bytes } = this.#replica.machine.outbox;
     let most = this.#links.size === 0 ? bytes : bytes / FULL_LINKS_MAX;
@@ -119,7 +124,7 @@ export class Courier {
     return most / LIMITS.objectMessagesBytesMax;
   }
 
-  /** The links whose last delivery failed. */
+  /** Yields the target shards to which the last delivery failed. */
   *delays(): Iterable<Delay> {
     for (const { target, queue, error } of this.#links.values()) {
       if (error !== "" && queue.length > 0) yield { what: `to shard ${target}`, messages: queue.length, reason: error };
@@ -127,8 +132,8 @@ export class Courier {
   }
 
   /**
-   * Says why the outbox would not be empty soon after a freeze; undefined if it would. Messages to the shard itself
-   * do not count, because a frozen shard accepts them regardless of its capacity.
+   * Returns the reason why the outbox would not drain soon if the shard were frozen for a split, or undefined if it
+   * would. Messages to the shard itself do not count, because a frozen shard accepts them regardless of its capacity.
    */
   backlog(): string | undefined {
     for (const { target, queue, error } of this.#links.values()) {
@@ -195,13 +200,14 @@ export class Courier {
     link.error = "";
     if (batch.length === 0) return PROBE_MS;
     if (await this.#wasNeverSent(last)) {
-      // This shard was restored from a backup, and the target has ignored the batch. The inherited messages stay
-      // ignored, because it got them before the restore.
+      // The target has seen a higher message number than this shard has ever sent. So this shard was restored from a
+      // backup, and the target has ignored the batch. Rewind the target's number, but only to `inherited`: it got the
+      // messages up to there before the restore.
       await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
       return 0;
     }
-    // The target has ignored the batch, and was then rewound by a link that has since been dropped. Send the batch
-    // again.
+    // The target has ignored the batch, and its message number was then rewound by a request from before the last
+    // `reset`. Send the batch again.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
     await commit(this.#replica, deliveredEntry(batch));
     link.queue.splice(0, batch.length);
@@ -212,7 +218,8 @@ export class Courier {
   async #wasNeverSent(number: number): Promise<boolean> {
     const { machine } = this.#replica;
     if (number <= machine.outbox.lastNumber) return false;
-    // Another runner may have sent it, which this replica does not know yet.
+    // Catch up first. Another runner may have sent a message with this number, in an entry that is not applied here
+    // yet.
     await this.#replica.readPoint(OWN_REQUEST);
     this.#replica.checkReadable();
     return number > machine.outbox.lastNumber;

@@ -1,22 +1,24 @@
 /**
- * Removes the objects whose expiry is due, for the scheduler. It takes over all their tasks, and decides on their
- * order:
+ * Removes the objects whose expiry is due. It takes over all tasks of such an object from the task scheduler, and runs
+ * them in this order:
  *
- * 1. The expiry and the object's earlier timers become tasks, ahead of any backlog.
- * 2. These timers and the alarm run. The effects that they start get ids above the expiry's, by which the next runner
- *    knows them, too.
+ * 1. The expiry and the object's earlier timers are turned into tasks, ahead of any backlog.
+ * 2. These timers and the alarm run. The effects that they start get task ids above the expiry's id, by which a later
+ *    runner recognizes them too.
  * 3. The expiry waits for these effects (overdue-effects.ts), and then runs.
  *
- * It decides from the state of the machine each time, so a timer or effect may move the expiry, and a runner may change.
- * Below feature level 4 there is no step 1, and the timers become tasks when the backlog reaches them.
+ * Each decision is made from the current state of the state machine, so a timer or effect may move the expiry, and the
+ * runner may change. Below feature level 4 there is no step 1, and the timers become tasks when the backlog reaches
+ * them.
  *
- * An object that is too new for this host does not expire, because its work that waits for the version may move the expiry.
- * When the newer version is deployed again, that work is overdue, as after downtime.
+ * An object that a newer version has written does not expire on this host, because its tasks that wait for that version
+ * may move the expiry. When the newer version is deployed again, those tasks are overdue, as after downtime.
  *
- * An object that an import holds stays here until its release. Its calls and messages wait, because whatever they wrote
- * would be removed with it.
+ * An object whose timers an import has suspended stays here until they are released. Its calls and messages wait,
+ * because whatever they wrote would be removed with it.
  *
- * Invariant: while an object is here, the scheduler runs none of its tasks by itself, so none is in a slice twice.
+ * Invariant: while an object is here, the task scheduler runs none of its tasks by itself, so no task is in a batch
+ * twice.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -39,31 +41,31 @@ import { bytesOf, type EffectTask, methodOf, objectOf, type Task } from "../stat
 import { OverdueEffects } from "./overdue-effects.js";
 import { compareTasks } from "./task-heap.js";
 
-/** A task that runs this long after its time is overdue. A shorter delay is the usual wait for its turn. */
+/** A task that runs this long after its due time counts as overdue. A shorter delay is normal queueing. */
 const OVERDUE_MS = 1_000;
 /** Maximum total size of one object's timers that are fired ahead of the backlog. */
 const FIRED_BYTES_MAX = 16 * 1024 * 1024;
-/** With the longest names, this many timers make an entry of 0.8 MiB. */
+/** The most timers that one log entry fires by name. With the longest names, that entry has 0.8 MiB. */
 const ENTRY_TIMERS = 512;
 const NO_TASKS: readonly Task[] = [];
 
 export interface ExpirerListener {
-  /** Called when there is something for `take`. */
+  /** Called when `take` may have new tasks to return. */
   onWork(): void;
   /** Called when the object is gone or has a later expiry, with the tasks that the scheduler has handed over. */
   onEnded(object: ObjectName, tasks: readonly Task[]): void;
 }
 
 interface Expiring extends ObjectName {
-  /** 0 until the object is first examined. */
+  /** The object's incarnation (state/stored-object.ts); 0 until the object is first examined. */
   incarnation: number;
   parked: Task[];
-  /** It has too many timers to fire them ahead of the backlog. */
+  /** True if the object has too many timers to fire them ahead of the backlog. */
   isLarge: boolean;
   deadline: TimerHandle | undefined;
 }
 
-/** The scheduler's step. */
+/** The times that the task scheduler passes in for one of its steps. */
 interface Step {
   readonly now: number;
   /** No timer in the table is due before this time. */
@@ -76,13 +78,13 @@ export class Expirer {
   readonly #host: Pick<EffectHost, "options" | "takeLogLine">;
   readonly #effects: OverdueEffects;
   readonly #objects = new Map<string, Expiring>();
-  /** The objects for which calls wait. */
+  /** The expired objects that calls are waiting for. */
   readonly #called = new Set<Expiring>();
   /** The objects that must be examined again: first those for which calls wait, then the others. */
   readonly #changed = [new Set<Expiring>(), new Set<Expiring>()] as const;
   /**
-   * The objects that wait for a condition without an event, each with a function that says whether it must keep
-   * waiting.
+   * The objects that wait for a condition that must be polled, each with a function that returns true while it must
+   * keep waiting.
    */
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
   #unfired: TimerName[] = [];
@@ -106,7 +108,10 @@ export class Expirer {
     return this.#objects.size > 0 && this.#objects.has(objectOf(object));
   }
 
-  /** True if the object has expired, so that a call with this origin must wait. Works on every replica. */
+  /**
+   * True if the object has expired, so that a call must wait. A call from one of the object's overdue effects,
+   * identified by `origin`, need not wait. Works on every replica.
+   */
   hasExpired(stored: Stored | undefined, now: number, origin?: Origin): boolean {
     const expiry = dueExpiryOf(this.#replica.machine, stored, now);
     if (expiry === undefined || this.#isTooNew(stored)) return false;
@@ -114,8 +119,9 @@ export class Expirer {
   }
 
   /**
-   * True for the due expiry of an object that is too new, and for its later timers. They are not marked as waiting for
-   * a version, because that would replace their times, which decide whether they run when the version is back.
+   * True for the due expiry of an object that a newer version has written, and for its later timers. Unlike other
+   * tasks, they are not marked as waiting for that version. That would overwrite their due times, which decide whether
+   * they run when the version is back.
    */
   isSuspended(task: Task, stored: Stored | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(workOf(task))) return false;
@@ -127,7 +133,7 @@ export class Expirer {
     return definition !== undefined && tooNew("expiry", stored, definition) !== undefined;
   }
 
-  /** Gives the object's overdue work priority over the work of other objects. */
+  /** Gives an expired object's overdue tasks priority over those of other objects. */
   hurry(name: ObjectName): void {
     const object = this.#enter(name);
     if (this.#called.has(object)) return;
@@ -136,14 +142,17 @@ export class Expirer {
     this.onChanged(object);
   }
 
-  /** Takes over a due task other than a message. */
+  /** Takes over a due task of an expired object from the task scheduler. It must not be a message. */
   park(task: Task): void {
     const object = this.#enter(task);
     object.parked.push(task);
     this.#mark(object);
   }
 
-  /** Call it when the scheduler reads all tasks from the machine again. */
+  /**
+   * Forgets the tasks that were taken over. Must be called when the task scheduler reloads all tasks from the state
+   * machine.
+   */
   readAgain(): void {
     const { machine } = this.#replica;
     for (const object of this.#objects.values()) object.parked = [];
@@ -151,7 +160,7 @@ export class Expirer {
       for (const task of all) if (isEffect(task) && hasItsVersion(machine, task)) this.#effects.add(task);
   }
 
-  /** Call it when the replica stops being the runner, or its state was replaced. */
+  /** Forgets all objects. Must be called when the replica stops being the runner, or its state was replaced. */
   reset(): void {
     for (const { deadline } of this.#objects.values()) deadline?.cancel();
     for (const all of [this.#objects, this.#called, this.#polled, ...this.#changed]) all.clear();
@@ -159,7 +168,10 @@ export class Expirer {
     this.#effects.prune();
   }
 
-  /** Call it when something other than `take` may have changed the object's tasks or its expiry. */
+  /**
+   * Schedules the object to be examined again. Must be called when something other than `take` may have changed its
+   * tasks or its expiry.
+   */
   onChanged(name: ObjectName): void {
     const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
     if (object === undefined) return;
@@ -177,7 +189,7 @@ export class Expirer {
     this.onChanged(task);
   }
 
-  /** The effects that calls wait for, and that have not begun. */
+  /** Yields the effects that have not started yet, of the expired objects that calls are waiting for. */
   *calledEffects(): Iterable<EffectTask> {
     for (const { incarnation } of this.#called) {
       for (const id of this.#effects.idsOf(incarnation)) {
@@ -187,7 +199,7 @@ export class Expirer {
     }
   }
 
-  /** Fires the timers that the last `take` found still in the table. Undefined if there are none. */
+  /** Commits entries that turn the timers found by the last `take` into tasks. Returns undefined if there are none. */
   fire(now: number): Promise<unknown> | undefined {
     const timers = this.#unfired.splice(0);
     const entries: Promise<unknown>[] = [];
@@ -196,7 +208,7 @@ export class Expirer {
     return entries.length === 0 ? undefined : Promise.all(entries);
   }
 
-  /** Up to `count` tasks that must run now, those of each object in their order. */
+  /** Returns up to `count` tasks of expired objects that must run now. The tasks of each object are in their order. */
   take(step: Step, count: number): Task[] {
     for (const [object, waits] of this.#polled) if (!waits(step)) this.#mark(object);
     const tasks: Task[] = [];
@@ -223,7 +235,10 @@ export class Expirer {
     this.#polled.set(object, waits);
   }
 
-  /** Marks the expiring objects whose overdue timers in `tasks` may start effects. Call `endSlice` after the tasks have run. */
+  /**
+   * Notes the objects with an expiry whose overdue timers in `tasks` may start effects, so that the expiry waits for
+   * those effects. Call `endSlice` after the tasks have run.
+   */
   beginSlice(tasks: readonly Task[], now: number): void {
     const { machine } = this.#replica;
     for (const task of tasks) {
@@ -252,7 +267,10 @@ export class Expirer {
     this.#changed[this.#called.has(object) ? 0 : 1].add(object);
   }
 
-  /** The tasks that run next. Empty if timers must be fired first, and undefined if the object waits or has ended. */
+  /**
+   * Returns the object's tasks that run next. The list is empty if timers must be fired first, and undefined if the
+   * object must wait or needs no further handling.
+   */
   #nextOf(object: Expiring, step: Step): readonly Task[] | undefined {
     const { machine } = this.#replica;
     const stored = machine.find(object.type, object.key);
@@ -265,7 +283,7 @@ export class Expirer {
     object.incarnation = expiry.incarnation;
     const canFire = shardSupports(machine.level, "fireNamed");
     if (canFire && this.#findUnfired(object, expiry, step)) return NO_TASKS;
-    // All its timers up to this time are tasks.
+    // All of the object's timers up to this time have been turned into tasks.
     const firedMs = canFire && !object.isLarge ? expiry.dueMs : Math.min(expiry.dueMs, step.timerMs);
     const resumed = (task: Task): Task => (hasItsVersion(machine, task) ? { ...task, dueMs: 0 } : task);
     const owned = machine.tasks.ownedBy(expiry.incarnation).map(resumed);
@@ -277,13 +295,14 @@ export class Expirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // An expiry that is still a row returns here through `park` once it fires, unless the feature level rises first.
+    // An expiry that has not fired yet comes back through `park` once it does, unless the feature level rises first and
+    // lets it be fired earlier.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
     else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;
   }
 
-  /** True if the expiry, or timers before it, are still rows. They are recorded for `fire`. */
+  /** True if the expiry, or timers before it, have not been turned into tasks yet. They are recorded for `fire`. */
   #findUnfired(object: Expiring, expiry: Expiry, { timerMs }: Step): boolean {
     const { incarnation } = expiry;
     const found: TimerName[] = [];
@@ -314,8 +333,8 @@ export class Expirer {
     const leftMs = this.#effects.leftMs(expiry.incarnation);
     const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
     const waits = unfinished.some((task) => hasTime || this.#effects.isInFirstAttempt(task));
-    // While a late expiry can still wait, only the results of the effects are applied. Otherwise the results and the
-    // expiry are applied together, which discards any task that the handlers of the results start.
+    // While an overdue expiry may still wait for effects, run only the handlers of their results. Otherwise run the
+    // handlers and the expiry together, which discards any task that the handlers start.
     if (results.length > 0 && (waits || hasTime)) return results;
     if (!waits) {
       for (const task of unfinished) if (!results.includes(task)) this.#warn(task);
@@ -343,12 +362,12 @@ export class Expirer {
   }
 }
 
-/** The tasks of an object whose timers have run. */
+/** The remaining tasks of an expired object whose timers have all run. */
 interface RemainingTasks {
   readonly expiry: Expiry;
   /** The task of the expiry. */
   readonly last: Task;
   readonly owned: readonly Task[];
-  /** The `done` and `failed` that are due. */
+  /** The tasks for `done` and `failed` handlers that are due. */
   readonly results: readonly Task[];
 }

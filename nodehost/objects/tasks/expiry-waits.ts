@@ -21,7 +21,10 @@ const POLL_MS = 100;
 /** Pause after a request that the runner has not answered, for example because it has version 0.3. */
 const ASK_AGAIN_MS = 1_000;
 
-/** The object of a call. An overdue effect of that object may call it, and is recognized by its origin. */
+/**
+ * The object that a call targets. `origin` identifies a call from the object's own effect, which may run even though
+ * the object has expired.
+ */
 export type Called = ObjectName & { readonly origin?: Origin | undefined };
 
 interface Awaited extends ObjectName {
@@ -50,7 +53,10 @@ export class ExpiryWaits {
     );
   }
 
-  /** False if no object of the shard can have expired. It reads no clock in a shard without timers. */
+  /**
+   * False if no object of the shard can have expired, so that calls need no check. In a shard without timers this does
+   * not read the clock.
+   */
   get isNeeded(): boolean {
     const { machine } = this.#replica;
     const hasTimers = machine.tasks.timers > 0 || machine.data.timers.mayHaveAny;
@@ -58,8 +64,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * True if the object has expired, and the gate stops this work until the object is removed or its expiry is
-   * postponed.
+   * True if the object has expired, and this kind of activity must therefore wait (run/gate.ts) until the object is
+   * removed or its expiry is postponed.
    */
   blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean {
     return stops("expired", work) && this.#expirer.hasExpired(stored, now, origin);
@@ -70,12 +76,18 @@ export class ExpiryWaits {
     return this.isNeeded && this.blocks(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
   }
 
-  /** Call it when a command of an object's own effect is applied, which may have moved the expiry. */
+  /**
+   * Must be called when a command that an object's own effect has called is applied, because it may have moved the
+   * expiry.
+   */
   onChanged(object: ObjectName): void {
     this.#expirer.onChanged(object);
   }
 
-  /** Gives the object's overdue work priority. The most recent `resume` is called when that work is done. */
+  /**
+   * Asks the runner to process this expired object first. When that is done, the most recently given `resume` is
+   * called.
+   */
   hurry({ type, key }: ObjectName, resume?: () => void): void {
     if (this.#isClosed) return;
     const name = objectOf({ type, key });
@@ -87,8 +99,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * Undefined unless the work must wait for the object. Resolves when the object is removed or its expiry is postponed,
-   * and this replica has applied that. Rejects with an OpError.
+   * Waits until an expired object is removed or its expiry is postponed, and this replica has applied that. Returns
+   * undefined if there is no need to wait. Rejects with an OpError.
    */
   wait(work: Work, object: Called, options: CallOptions): Promise<unknown> | undefined {
     if (!this.isNeeded) return undefined;
@@ -135,7 +147,8 @@ export class ExpiryWaits {
       await peers.call(operationCall(shardId, "expire", { type, key }), OWN_REQUEST);
       await this.#replica.readPoint(OWN_REQUEST);
     } catch {
-      // The calls still resume when the removal is applied here, or they time out.
+      // Ignore the error, and ask again later. The calls still resume when the removal is applied here, or they time
+      // out.
       object.askMs = env.now() + ASK_AGAIN_MS;
       return;
     }

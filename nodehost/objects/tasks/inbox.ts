@@ -1,6 +1,6 @@
 /**
- * Accepts the messages that couriers deliver to a shard, unless it is full, held or frozen. Any replica can accept
- * them.
+ * Accepts the messages that other shards deliver to this shard, unless it is full, held for a backup, or frozen for a
+ * split. Any replica can accept them.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -20,11 +20,11 @@ import { takesMessagesOf } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
 
-/** Finding the closed objects reads all tasks, so the result is cached for this long. */
+/** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;
 /**
- * Senders learn late that an object is closed, and those of 0.2 never do. So at this multiple of its budget, the shard
- * refuses all deliveries.
+ * At this multiple of its budget for failed messages, the shard refuses all deliveries. This backstop is needed because
+ * senders learn late that an object accepts no more messages, and senders of version 0.2 never do.
  */
 const BACKLOG_FACTOR = 3;
 
@@ -39,7 +39,10 @@ export class Inbox {
     this.#waiting = waiting;
   }
 
-  /** Stores an entry of messages, or a rewind. Idempotent. A delivery without messages only asks for the receipt. */
+  /**
+   * Commits an entry that delivers messages, or that rewinds a sender's message number. Idempotent. A delivery without
+   * messages only asks for the receipt.
+   */
   async deliver(entry: Uint8Array): Promise<Receipt> {
     const { machine } = this.#replica;
     const r = new ValueReader(entry);
@@ -99,8 +102,8 @@ export class Inbox {
 
   async #store(entry: Uint8Array): Promise<void> {
     const { machine, shardId } = this.#replica;
-    // A frozen shard runs no messages, so its inbox would never get free space. Its own messages only move from its
-    // outbox, and need none.
+    // Skip the capacity check in a shard that is frozen for a split. It runs no messages, so its inbox would never
+    // drain. It accepts only its own messages, which just move from its outbox and need no extra space.
     if (mayRun("delivery", machine)) this.#throwIfFull();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);

@@ -1,7 +1,7 @@
 /**
- * Makes the entries that bring the indexes of a shard in line with the code of its runner: declarations and pages of
- * values. A replica that becomes the runner also tries the objects that are left out once more, because it may have
- * corrected code.
+ * Creates the log entries that bring a shard's indexes in line with its runner's code: index declarations, and pages of
+ * index values. A replica that becomes the runner also retries the objects whose index function has failed, because it
+ * may have corrected code.
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { justAfter } from "../../../shared/objects/order.js";
@@ -14,10 +14,10 @@ import { declareEntry, fillEntry, type IndexPage, indexPageEntry, LEFT_OUT } fro
 import { type IndexSet, isDeclared, isSameIndex, type StoredIndex } from "../state/index-sets.js";
 import { replaces } from "../state/shard-data.js";
 
-/** A page ends when it reaches one of these. */
+/** A page of an index build ends when it reaches any of these limits. */
 const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
 
-/** One step of the work. It has no entry if it has found nothing to change. */
+/** One step of an index build. `entry` is undefined if the step has found nothing to change. */
 export interface FillStep {
   readonly entry: Uint8Array | undefined;
   /** Call it when the entry is applied. */
@@ -28,7 +28,8 @@ export class IndexFiller {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   /**
-   * By the key prefix of an index: the key at which the retry of its left-out objects continues, or null if it is done.
+   * The progress of retrying the objects whose index function has failed, by the index's key prefix: the next object
+   * key, or null if the retry is done.
    */
   readonly #retries = new Map<string, string | null>();
 
@@ -37,12 +38,18 @@ export class IndexFiller {
     this.#application = application;
   }
 
-  /** Call it while another replica is the runner, whose code may leave out other objects. */
+  /**
+   * Forgets the progress of retries. Must be called while another replica is the runner, because its index functions
+   * may fail on other objects.
+   */
   reset(): void {
     this.#retries.clear();
   }
 
-  /** Undefined if nothing is left to do. On a full disk, only the declarations of level 4 are accepted. */
+  /**
+   * Returns the next step, or undefined if nothing is left to do. With `isFull` (a full disk), it returns only the
+   * index declarations of feature level 4.
+   */
   next(isFull: boolean): FillStep | undefined {
     const { definitions, level } = this.#replica.machine;
     const first = (step: (definition: ObjectDefinition) => FillStep | undefined): FillStep | undefined => {
@@ -77,7 +84,7 @@ export class IndexFiller {
     return { entry: declareEntry({ type, ...declaration, checksums }) };
   }
 
-  /** Fills the next page of all indexes whose fill is at the same key. */
+  /** Builds the next page of all indexes whose build has reached the same key. */
   #fill(definition: ObjectDefinition): FillStep | undefined {
     const { indexes = [] } = this.#setOf(definition) ?? {};
     const from = indexes.find(({ next }) => next !== undefined)?.next;
@@ -104,7 +111,10 @@ export class IndexFiller {
     };
   }
 
-  /** At feature level 3 the indexes of a type are declared and filled together, and never by an older version. */
+  /**
+   * Returns the next step at feature level 3, where all indexes of a type are declared and built together, and never by
+   * an older version.
+   */
   #fillAll(definition: ObjectDefinition): FillStep | undefined {
     const { data, written, level } = this.#replica.machine;
     const { name: type, version } = definition;
@@ -122,7 +132,10 @@ export class IndexFiller {
     return { entry: fillEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
   }
 
-  /** `next` is the first key of the next page, and empty if there is none. */
+  /**
+   * Computes the index values for one page of objects. `next` is the first key of the next page, or "" if there is
+   * none.
+   */
   #page(
     definition: ObjectDefinition,
     keys: readonly string[],

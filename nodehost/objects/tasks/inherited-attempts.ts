@@ -18,8 +18,8 @@ import { isEffect } from "../state/task.js";
 import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
 
 /**
- * Sends a batch from a replica of a retired shard. Rejects if a child does not answer, but only after the other child
- * has settled.
+ * Sends the claims and reports of a split shard's replica to both children. Rejects if a child does not answer, but
+ * only after the other child has settled.
  */
 export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
   const entry = effectsEntry({
@@ -37,7 +37,10 @@ export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch):
   return { isApplied: answers.every(({ isApplied }) => isApplied), running: answers.flatMap(({ running }) => running) };
 }
 
-/** The handler of the operation `attempts`. It runs after a read point. */
+/**
+ * Handles the `attempts` operation, which brings a child shard the claims and reports of effect attempts that began on
+ * its parent. It runs after a linearizable read barrier.
+ */
 export async function takeAttempts(
   entry: Uint8Array,
   { replica, options }: { readonly replica: ReplicaPort; readonly options: CallOptions },

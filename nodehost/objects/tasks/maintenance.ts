@@ -1,7 +1,7 @@
 /**
- * The background work on a shard's data, on the replica that runs commands: declares the indexes of its code, fills
- * them, counts the objects from before feature level 4 by version, and removes unreferenced rows. One small entry is in
- * flight at a time, so callers get their turn.
+ * The background maintenance of a shard's data, on the runner: declares the indexes of its code, builds them, counts
+ * the objects from before feature level 4 by version, and removes unreferenced rows. One small entry is in flight at a
+ * time, so calls are not starved.
  *
  * The runner has the oldest code of the shard, so an index is declared only when all replicas have it.
  */
@@ -14,7 +14,7 @@ import type { RunnerElection } from "../run/runner-election.js";
 import { recountEntry, sweepEntry } from "../state/data-changes.js";
 import { IndexFiller } from "./index-filler.js";
 
-/** The staged rows of a collection are discarded when its last part is this old. */
+/** Rows that an import has uploaded for a collection are discarded as abandoned when their last part is this old. */
 export const STAGED_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
 const FULL_POLL_MS = 1_000;
@@ -45,7 +45,7 @@ export class Maintenance {
       return undefined;
     }
     this.#replica.checkReadable();
-    // A full disk refuses the fill, which must not hold up the sweep.
+    // Skip the index build on a full disk. Its entry would be refused, and hold up the removal of unreferenced rows.
     const isFull = this.#replica.capacity.accepts() !== "all" && stops("full", "upkeep");
     const fill = this.#filler.next(isFull);
     const { data } = machine;
@@ -62,8 +62,8 @@ export class Maintenance {
   }
 
   /**
-   * Finds abandoned staged rows, at intervals. Each staged part wakes the job, so searching in every step would make an
-   * import quadratic.
+   * Returns the ids of uploaded rows that an import has abandoned. It searches only at intervals: each uploaded part
+   * wakes this job, so searching in every step would make an import quadratic.
    */
   #abandoned(): string[] {
     const { machine, env } = this.#replica;

@@ -18,9 +18,9 @@ import { EXPIRY_LABEL, effectOf, isEffect, isOfEffect } from "../state/task.js";
 import type { EffectTask, Task } from "../state/task-store.js";
 
 interface Wait {
-  /** The unfinished effects of the timers, and whether they have begun. */
+  /** The unfinished effects that the timers have started, by task id, and whether each has begun. */
   readonly effects: Map<number, boolean>;
-  /** On the monotonic clock. */
+  /** The deadline for retries and follow-up effects, on the monotonic clock. */
   endMs: number;
   /** True once `effects` includes those that earlier runners have started. Any later effect is a follow-up of these. */
   isComplete: boolean;
@@ -28,9 +28,9 @@ interface Wait {
 
 export class OverdueEffects {
   readonly #replica: Pick<ReplicaPort, "env" | "machine">;
-  /** By incarnation. */
+  /** What each object's expiry is waiting for, by the object's incarnation. */
   readonly #waits = new Map<number, Wait>();
-  /** The incarnations whose overdue timers run at the moment. */
+  /** The incarnations of the objects whose overdue timers are running right now. */
   readonly starting = new Set<number>();
 
   constructor(replica: Pick<ReplicaPort, "env" | "machine">) {
@@ -48,7 +48,8 @@ export class OverdueEffects {
   }
 
   /**
-   * Call it when an effect has ended. If the object has expired, its deadline keeps running for the follow-up effects.
+   * Must be called when an effect has ended. If the object has expired, its deadline keeps running for the follow-up
+   * effects.
    */
   onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
     const effects = this.#waits.get(incarnation)?.effects;
@@ -59,7 +60,10 @@ export class OverdueEffects {
     this.#waits.delete(incarnation);
   }
 
-  /** Call it when the replica stops being the runner, or its state was replaced. */
+  /**
+   * Forgets the effects that no longer exist. Must be called when the replica stops being the runner, or its state was
+   * replaced.
+   */
   prune(): void {
     const { all } = this.#replica.machine.tasks;
     for (const [incarnation, { effects }] of this.#waits) {
@@ -68,7 +72,7 @@ export class OverdueEffects {
     }
   }
 
-  /** True if the effect may still call its object. */
+  /** True if the expiry waits for this effect, which may therefore still call its expired object. */
   includes(expiry: Expiry, { taskId, incarnation }: Origin): boolean {
     const isLater = taskId > (expiry.id ?? Number.POSITIVE_INFINITY);
     return (
@@ -87,7 +91,7 @@ export class OverdueEffects {
     return wait && Math.max(0, wait.endMs - this.#replica.env.now());
   }
 
-  /** Those of the object's tasks that the expiry waits for while there is time. */
+  /** Returns the effects and effect results among `owned` that the expiry waits for until its deadline. */
   unfinished(expiry: Expiry, owned: readonly Task[]): Task[] {
     const { incarnation } = expiry;
     const found = owned.filter((task) => isOfEffect(task) && this.includes(expiry, { taskId: task.id, incarnation }));

@@ -1,9 +1,9 @@
 /**
- * Hands due alarms, messages, timers and results of effects to the executor, on the replica that runs commands. One
- * slice is applied before the next begins, so messages keep their order and callers get their turn.
+ * The task scheduler: hands due alarms, messages, timers and effect results to the executor, on the runner. One batch
+ * of tasks (a "slice") is applied before the next begins, so messages keep their order and calls are not starved.
  *
- * Timers and alarms share each slice with messages, replies and results, so that a backlog of one kind does not hold up
- * the other. The tasks of an object that has expired go to the expirer, and its messages wait.
+ * Timers and alarms share each batch with messages, replies and results, so that a backlog of one kind does not hold up
+ * the other. The tasks of an expired object go to the `Expirer`, and its messages wait.
  */
 
 import type { Delay } from "../../../shared/objects/operations.js";
@@ -27,8 +27,8 @@ const SLEEP_MAX_MS = 1_000;
 /** Interval at which waiting tasks are checked for free capacity. */
 const ROOM_POLL_MS = 100;
 /**
- * A task that is this late when a replica takes over, or that is a suspect, may have crashed other hosts. The scheduler
- * then pauses, so that these hosts can report it after their restart.
+ * A task that is `OVERDUE_MS` late when a replica becomes the runner, or that is suspected of a crash, may have crashed
+ * other hosts. The task scheduler then pauses for `REPORT_MS`, so that these hosts can report it after their restart.
  */
 const OVERDUE_MS = 3_000;
 const REPORT_MS = 1_500;
@@ -41,7 +41,7 @@ export interface SchedulerParts {
   readonly expirer: Expirer;
 }
 
-/** The tasks that wait for their time or turn. Both heaps may hold tasks that are gone. */
+/** The priority queues of pending tasks, ordered by due time. Both may contain tasks that no longer exist. */
 interface Heaps {
   /** Timers, alarms and expiries. */
   readonly timed: TaskHeap;
@@ -53,13 +53,16 @@ export class Scheduler {
   readonly #replica: ReplicaPort;
   readonly #parts: SchedulerParts;
   readonly job: BackgroundJob;
-  /** Only the runner has them. */
+  /** The queues of pending tasks. Undefined unless this replica is the runner. */
   #heaps: Heaps | undefined;
   /** No timer in the table is due before this time. */
   #timerMs = 0;
   #pausedUntilMs = 0;
   #nextPollMs = 0;
-  /** Id of the newest suspect, and the number of tasks that still run one by one because of it. */
+  /**
+   * The id of the latest task that is suspected of a crash, and the number of tasks that must still run one at a time
+   * because of it.
+   */
   #suspect = 0;
   #singleRuns = 0;
 
@@ -69,7 +72,7 @@ export class Scheduler {
     this.job = new BackgroundJob(replica, "alarms and messages of objects cannot run", () => this.#step());
   }
 
-  /** Time of the task that has waited longest, or is due next. Undefined if there is none, or on another replica. */
+  /** The earliest due time of any pending task. Undefined if there is none, or if this replica is not the runner. */
   get nextDueMs(): number | undefined {
     if (this.#heaps === undefined) return undefined;
     const dueMs = Math.min(firstDueMs(this.#heaps.timed), firstDueMs(this.#heaps.arrived), this.#timerMs);
@@ -98,18 +101,21 @@ export class Scheduler {
     const heap = heapOf(this.#heaps, task);
     heap.push(this.#parts.crashGuard.scheduled(task));
     if (heap.first?.id === task.id) this.job.wake();
-    // The expirer takes the results of its objects ahead of their turn.
+    // Notify the `Expirer`, which runs the effect results of expired objects ahead of the queue.
     if (task.kind === TaskKind.Result) this.#parts.expirer.onChanged(task);
   }
 
-  /** Takes back the tasks of an object that is gone, or has a later expiry. Its messages can run now. */
+  /**
+   * Takes back from the `Expirer` the tasks of an object that was removed or has postponed its expiry. Its messages can
+   * run now.
+   */
   onExpiryEnded(tasks: readonly Task[]): void {
     if (this.#heaps !== undefined) this.#putBack(tasks, this.#heaps);
     this.#nextPollMs = 0;
     this.job.wake();
   }
 
-  /** Reads all tasks from the machine again at the next step. */
+  /** Discards the queues, so that the next step reads all tasks from the state machine again. */
   reset(): void {
     this.#heaps = undefined;
     this.#parts.waiting.clear();
@@ -119,7 +125,8 @@ export class Scheduler {
   async #step(): Promise<number | undefined> {
     const { election, crashGuard, waiting, expirer } = this.#parts;
     const { machine, env } = this.#replica;
-    // All kinds of task share these heaps, so the states of a shard stop them together.
+    // Checking "message" covers all kinds of tasks: they share these queues, so a paused or frozen shard stops them
+    // together.
     if (!election.isRunner || !mayRun("message", machine)) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
@@ -152,7 +159,10 @@ export class Scheduler {
     return waiting.isEmpty && !expirer.isPolling ? sleepMs : Math.min(sleepMs ?? ROOM_POLL_MS, ROOM_POLL_MS);
   }
 
-  /** Timers become tasks only when it is their turn, so those that are due together never fill the memory. */
+  /**
+   * Turns due timers into tasks, but only when they are next in the queue, so that many timers that are due together
+   * never fill the memory.
+   */
   #fire({ timed }: Heaps, now: number): Promise<unknown> | undefined {
     const named = this.#parts.expirer.fire(now);
     if (this.#timerMs > now || this.#timerMs >= firstDueMs(timed)) return named;
@@ -171,7 +181,7 @@ export class Scheduler {
     const own = [...tasks.all.values()].filter((task) => !isEffect(task));
     for (const task of own) heapOf(heaps, task).push(crashGuard.scheduled(task));
     this.#timerMs = data.timers.firstDueMs;
-    // An expiry may have waited for effects, and runs no code that could crash a host.
+    // An overdue expiry is no sign of a crash: it may have waited for effects, and it runs no application code.
     const isOverdue = ({ kind, dueMs }: Task): boolean => kind !== TaskKind.Expiry && dueMs < now - OVERDUE_MS;
     if (old === undefined && own.some(isOverdue)) this.#pause();
     this.#heaps = heaps;
@@ -179,8 +189,8 @@ export class Scheduler {
   }
 
   /**
-   * After a new suspect appears, runs tasks one at a time. A process may crash some time after the task that caused it,
-   * so only then is the right task blamed.
+   * Switches to running tasks one at a time when a task is newly suspected of a crash. A process may crash some time
+   * after the task that caused it, so in a batch the wrong task could be blamed.
    */
   #noticeSuspects(): void {
     const newest = [...this.#replica.machine.tasks.suspects.keys()].at(-1) ?? this.#suspect;
@@ -194,7 +204,10 @@ export class Scheduler {
     this.#pausedUntilMs = this.#replica.env.now() + REPORT_MS;
   }
 
-  /** Takes tasks in the order of their times, but leaves half of the slice to each heap that can use it. */
+  /**
+   * Takes up to `count` due tasks in time order, but reserves half of the batch for each of the two queues if it has
+   * enough due tasks.
+   */
   #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;
     // Hand new objects to the expirer only as fast as it processes them.
@@ -217,14 +230,17 @@ export class Scheduler {
     return due;
   }
 
-  /** True if the task does not run now, because an import holds it, or its object has expired or waits for capacity. */
+  /**
+   * True if the task must not run now, because an import has suspended it, or its object has expired or waits for
+   * capacity.
+   */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
-    // The release of a held alarm makes a new task.
+    // Drop an alarm that an import has suspended. Releasing it creates a new task.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
     const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
-    // The heaps are rebuilt when another version runs, so they need not keep this task.
+    // Drop a task that waits for a newer version. The queues are rebuilt when another version runs.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (stops("expired", workOf(task))) {
@@ -265,9 +281,11 @@ export class Scheduler {
 }
 
 interface Slice {
-  /** Taken from the heaps. */
+  /** The due tasks that were taken from the queues. */
   readonly due: readonly Task[];
-  /** Chosen by the expirer. They are still in a heap, or parked. */
+  /**
+   * The tasks of expired objects that the `Expirer` has chosen. They are still in a queue, or parked in the `Expirer`.
+   */
   readonly ofExpired: readonly Task[];
   readonly now: number;
 }

@@ -14,7 +14,10 @@ import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { encodeEntry } from "../state/outcome.js";
 
-/** A shard that is ahead commits its time at this interval, for queries and for the next runner. */
+/**
+ * The interval at which a shard whose time is ahead of the hosts commits that time, for queries and for the next
+ * runner.
+ */
 const COMMIT_MS = 1_000;
 /** Interval at which the runner of an idle shard checks whether the hosts' time has gone back. */
 const POLL_MS = 5_000;
@@ -23,7 +26,7 @@ const POLL_MS = 5_000;
  * with this many bytes of answers commits its time at this interval.
  */
 const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
-/** A shard that is further ahead says so in the log and in its status. */
+/** A shard whose time is further ahead of the hosts than this logs a warning, and shows it in its status. */
 export const NOTABLE_AHEAD_MS = 10_000;
 const WARN_EVERY_MS = 3_600_000;
 
@@ -36,7 +39,7 @@ export class ShardClock {
   readonly #replica: ReplicaPort;
   readonly #election: Pick<RunnerElection, "isRunner">;
   readonly job: BackgroundJob;
-  /** The highest committed time, continued at `AHEAD_RATE` until `#readMs` on the monotonic clock. */
+  /** The highest committed time, advanced at `AHEAD_RATE` up to the moment `#readMs` of the monotonic clock. */
   #slowMs = 0;
   #readMs: number;
   #nextWarningMs = 0;
@@ -48,7 +51,10 @@ export class ShardClock {
     this.job = new BackgroundJob(replica, "the time of objects cannot advance", () => this.#step());
   }
 
-  /** The time for work whose outcome is committed with it. Not for queries: the next runner may be behind it. */
+  /**
+   * Returns the time for a command or task, which is committed with its outcome. Queries must not use it, because the
+   * next runner's time may be behind it.
+   */
   now(): number {
     const { env, machine } = this.#replica;
     const nowMs = env.now();
