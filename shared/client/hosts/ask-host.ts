@@ -17,9 +17,12 @@ export interface HostQuestion {
 }
 
 /**
- * The caller must compare the ids in the answer, because another host may have the address by now. A host before
- * version 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED. Its answer
- * counts although it is outside the upgrade window, or `recover` would mistake a running host for a lost one.
+ * Asks a host for its ids and its replicas. The caller must compare the ids in the answer with the expected ids,
+ * because another host may have taken over the address.
+ *
+ * A host before version 0.4 answers for itself, but rejects a question about another host with DL_ERR_NOT_IMPLEMENTED.
+ * Its answer is accepted although its version is too old to be supported otherwise. Without that answer, `recover`
+ * would mistake a running host for a lost one.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
@@ -46,7 +49,7 @@ export async function askHost(access: Access, { apiAddress, about, signal }: Hos
  */
 export async function askDeployment(connection: Connection, signal: AbortSignal): Promise<number> {
   const link = new HostLink(connection);
-  // A signal of its own, because Node warns about many listeners on one.
+  // Each call gets a separate derived signal, because Node warns about many listeners on a single signal.
   const limit = { timeoutMs: CONNECT_MS, signal: AbortSignal.any([signal]) };
   const close = (): void => link.close();
   limit.signal.addEventListener("abort", close);

@@ -1,9 +1,11 @@
 /**
- * Calls of one shard that wait in order, and the decision whether a new call would wait too long behind them.
+ * A lane is a FIFO queue of calls to one shard that the client has not sent yet (see call-queue.ts). The lane also
+ * decides whether a new call would wait too long behind the queued calls. A call is "open" when it is sent and not yet
+ * answered.
  *
- * A burst and a sustained overload look the same at first, so calls may initially wait for their whole timeout. A lane is
- * overloaded once that is not enough. A long queue then only adds latency and memory, so new calls are rejected immediately
- * unless their expected wait is short.
+ * A burst and a sustained overload look the same at first, so calls may initially wait for their whole timeout. A lane
+ * counts as overloaded once even the whole timeout is not enough. A long queue then only adds latency and memory, so
+ * new calls are rejected immediately unless their expected wait is short.
  */
 
 import { OverloadPeriod } from "../../overload-period.js";
@@ -11,23 +13,27 @@ import type { ShardId } from "../../types/ids.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
- * No call is rejected before one has really waited for this share of its timeout. An estimate alone would reject a burst
- * of cheap calls that arrives behind expensive ones.
+ * A lane starts to reject new calls only after its oldest call has actually waited for this fraction of the timeout. An
+ * estimate alone would reject a burst of cheap calls that arrives behind expensive calls.
  */
 const WAITED_SHARE = 0.8;
-/** An overload ends when no call has been rejected for this share of a timeout. */
+/** An overload ends when no call has been rejected for this fraction of a call's timeout. */
 const OVERLOAD_SHARE = 0.5;
 /**
- * The backlog with which an overload begins is too long to serve. Its calls may then wait only for this share of their
- * timeout. Otherwise each call would be sent with hardly any time left, and be applied after its caller has given up.
+ * At the start of an overload, a queued call may wait only for this fraction of its timeout, because the queue is
+ * already too long to serve. Otherwise each call would be sent with hardly any time left, and be applied after its
+ * caller has given up.
  */
 const BACKLOG_WAIT_SHARE = 0.5;
 /**
- * The share of its timeout that a call may wait under overload. With a fixed time instead, a large pool of callers that
- * retry would never get out of the overload, however long their timeout.
+ * The fraction of its timeout that a new call may wait while the lane is overloaded. If the limit were a fixed time
+ * instead, a large pool of callers that retry would never get out of the overload, however long their timeout.
  */
 const OVERLOAD_WAIT_SHARE = 0.1;
-/** An object is hot if it has at least this many calls in a lane, and they make up at least 1 / `HOT_CALLS` of the lane. */
+/**
+ * An object counts as hot if a lane has at least this many calls to the object, and these calls make up at least 1 /
+ * `HOT_CALLS` of the lane.
+ */
 const HOT_CALLS = 16;
 
 export interface QueuedCall {
@@ -35,35 +41,45 @@ export interface QueuedCall {
   /** The time from `askedMs` to the deadline of the whole call. */
   readonly timeoutMs: number;
   /**
-   * The call is exempt from `WAITING_MAX` and limited only by its timeout: if it were rejected, it would just wait for a
-   * retry.
+   * True if the call is safe to repeat. The limit on queued calls (`WAITING_MAX` in call-queue.ts) does not apply to
+   * it, only its timeout does: if the call were rejected, it would just wait for a retry instead.
    */
   readonly isRepeatable?: boolean;
   /**
-   * The call was accepted before, so only its timeout ends its wait. The retries of a burst arrive late and with little
-   * time left, and would otherwise look like a lasting overload.
+   * True if this is a retry of a call that was accepted before. The queue does not reject a retry on arrival, so only
+   * its timeout ends its wait. The retries of a burst arrive late and with little time left, and would otherwise look
+   * like a lasting overload.
    */
   readonly isRetry?: boolean;
-  /** The call is sent as a separate gRPC call, so its bytes count for its shard but not for the stream. */
+  /**
+   * True if the call is sent as a separate gRPC call instead of on the call stream. Its bytes then count towards the
+   * byte limit of its shard, but not towards the byte limit of the stream.
+   */
   readonly isSeparate?: boolean;
   readonly shardId: ShardId;
   /** The key of the object that is called. Undefined for other calls. */
   readonly key?: string | undefined;
   /** Size of the commands or the query. */
   readonly bytes: number;
-  /** Slots of the window that the call occupies: one for each command of a batch, up to the limit of its shard. */
+  /**
+   * How many calls this call counts as in the host's flow-control window. A batch counts once for each command, up to
+   * the part of the window that its shard may use.
+   */
   weight: number;
-  /** Set by the queue: the total weight of the shard's open calls and of the lane's calls when this call began to wait. */
+  /**
+   * The total weight that was ahead of this call when it was queued: the open calls of its shard, and the earlier calls
+   * of its lane. `CallQueue` sets it.
+   */
   ahead?: number;
-  /** Set by the queue: the call was sent, and the client has stopped waiting for its answer. */
+  /** True if the call was sent, and the client has stopped waiting for its answer. `CallQueue` sets it. */
   isAbandoned?: boolean;
   /** The caller already has its result, so the call is not sent any more. */
   readonly isSettled: boolean;
 }
 
-/** The state of a lane's shard. */
+/** The current load and progress of the shard to which a lane belongs. */
 export interface ShardProgress {
-  /** The weight of its calls that are sent and not answered. */
+  /** The total weight of the shard's calls that are sent and not answered. */
   readonly open: number;
   /** When the host last served a call for which the lane had to wait. */
   readonly progressMs: number;
@@ -76,12 +92,12 @@ export class CallLane<Call extends QueuedCall> {
   /** The oldest calls, in reverse order, so that the next one is taken with `pop`. */
   #out: Call[] = [];
   #weight = 0;
-  /** The number of calls by key. Most lanes never have a call, and so need no map. */
+  /** The number of queued calls for each object key. The map is created lazily, because most lanes stay empty. */
   #counts: Map<string, number> | undefined;
   readonly overload = new OverloadPeriod(OVERLOAD_SHARE);
   /**
-   * The initial phase of an overload. It is not entered if the lane was only stalled, because a stalled lane may still serve
-   * its whole backlog.
+   * The initial phase of an overload, in which queued calls expire early (`BACKLOG_WAIT_SHARE`). A lane that was only
+   * stalled does not enter this phase, because it may still serve its whole backlog.
    */
   readonly #onset = new OverloadPeriod(BACKLOG_WAIT_SHARE);
 
@@ -138,8 +154,9 @@ export class CallLane<Call extends QueuedCall> {
   }
 
   /**
-   * Estimates the wait of a new call from the wait of the oldest call, whose predecessors have all been sent. They count
-   * as answered, so the estimate errs towards accepting.
+   * True if a new call with this timeout should be rejected because it would wait too long. The wait is extrapolated
+   * from how long the oldest queued call has waited. The calls that were ahead of the oldest call have all been sent,
+   * and are treated as answered, so the estimate errs towards accepting.
    */
   wouldWaitTooLong(timeoutMs: number, { open, progressMs, nowMs }: ShardProgress): boolean {
     const { first } = this;
@@ -176,7 +193,10 @@ export class CallLane<Call extends QueuedCall> {
   }
 }
 
-/** With less time left, sending a call would only turn a rejection into an unknown outcome. */
+/**
+ * The longest time that a call may wait in the queue. If it were sent later, it would have so little time left that
+ * sending would only turn a safe rejection into an unknown outcome.
+ */
 function waitMaxMs(timeoutMs: number): number {
   return timeoutMs - Math.min(GRACE_MS, timeoutMs / 8);
 }

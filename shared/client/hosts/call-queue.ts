@@ -1,32 +1,36 @@
 /**
- * Decides when the calls to one host are sent. Calls beyond the window that the host grants wait here, where they cost
- * the host nothing, and shards take turns.
+ * Decides when the calls to one host are sent. The host grants a flow-control window: how many calls and bytes may be
+ * open, which means sent and not yet answered. Further calls wait here, where they cost the host nothing. The shards
+ * with waiting calls are served round-robin.
  *
- * A shard has up to three lanes (call-lane.ts), which also take turns. The calls of hot objects have their own lane, and so
- * do large calls. Such calls therefore wait and are rejected independently of their shard's other calls. All waiting calls of
- * one object are in the same lane.
+ * A shard has up to three FIFO queues, called lanes (call-lane.ts), which are also served round-robin: a main lane, a
+ * lane for calls to hot objects, and a lane for large calls. Hot and large calls therefore wait and are rejected
+ * independently of their shard's other calls. All waiting calls of one object are in the same lane.
  *
- * Invariant: one shard holds at most half of the window, but may always have one call open. Calls to a shard without a
- * quorum stay open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks, a
- * shard's calls beyond its half do not count against the window. A call also waits while its shard has `SHARD_WINDOW_BYTES`
- * open in calls of the same size class (large or small), because the host has to read all of them before a small call to
- * another shard.
+ * Invariant: one shard uses at most half of the window, but may always have one call open. Calls to a shard without a
+ * quorum stay open until their timeout, and must leave the rest of the window to the other shards. When the window
+ * shrinks, a shard's calls beyond its half do not count against the window. A call also waits while its shard has
+ * `SHARD_WINDOW_BYTES` open in calls of the same size class (large or small), because the host has to read all those
+ * bytes before it reaches a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 import { CallLane, type QueuedCall } from "./call-lane.js";
 import { NEVER } from "./fate.js";
 
 /**
- * A call may be sent while its shard has fewer bytes than this open. Its own size is not counted, so no call is too large to
- * send.
+ * A call may be sent while the unanswered calls of its shard have fewer bytes than this. The size of the new call is
+ * not counted, so no call is too large to send.
  */
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
- * An object call of at least this size is large. Any other call of this size is large only if it bypasses the stream, so that
- * the calls on the stream keep their order.
+ * A call to an object counts as large from this size on. Other calls of this size count as large only if they are sent
+ * as separate gRPC calls, so that the calls on the call stream keep their order.
  */
 const LARGE_BYTES = 32 * 1024;
-/** With this many waiting calls in total, a shard that has waiting calls accepts only repeatable calls. */
+/**
+ * Once this many calls wait for one host, new calls are rejected for every shard that already has waiting calls. Calls
+ * that are safe to repeat (`isRepeatable`) are exempt.
+ */
 export const WAITING_MAX = 131_072;
 
 interface Shard<Call extends QueuedCall> {
@@ -41,7 +45,10 @@ interface Shard<Call extends QueuedCall> {
   large: CallLane<Call> | undefined;
   /** The lanes that exist. The lane that sent most recently comes last. */
   readonly lanes: CallLane<Call>[];
-  /** The number of slots freed while the shard exceeded its share, minus two for each slot that `#mayPass` has reused. */
+  /**
+   * The number of window slots that answers have freed while the shard was above its share of the window, minus two for
+   * each slot that was reused. See `#mayPass`.
+   */
   freedExcess: number;
   /** When the host last served a call of this shard. */
   servedMs: number;
@@ -51,13 +58,13 @@ export class CallQueue<Call extends QueuedCall> {
   readonly #send: (call: Call, nowMs: number) => void;
   readonly #reject: (call: Call) => void;
   readonly #shards = new Map<ShardId, Shard<Call>>();
-  /** Shards with waiting calls. The first one is next. */
+  /** The shards with waiting calls, in round-robin order. The first shard sends next. */
   #turns: Shard<Call>[] = [];
   #window = { calls: 0, bytes: 0 };
   #open = 0;
   #openBytes = 0;
   #waiting = 0;
-  /** Does not advance while calls are added, so a burst is accepted as a whole. */
+  /** The cached current time. It does not advance while calls are added, so a burst is accepted as a whole. */
   #nowMs = 0;
   #servedMs = NEVER;
 
@@ -66,12 +73,12 @@ export class CallQueue<Call extends QueuedCall> {
     this.#send = send;
   }
 
-  /** Calls that are not sent yet. */
+  /** The number of calls that are not sent yet. */
   get waiting(): number {
     return this.#waiting;
   }
 
-  /** Part of the window that is in use. */
+  /** How much of the host's window is in use, as the total weight of the unanswered calls that count against it. */
   get open(): number {
     return this.#open;
   }
@@ -99,7 +106,10 @@ export class CallQueue<Call extends QueuedCall> {
     if (lane.length === 1 || !hasTurn) this.#fill();
   }
 
-  /** True if a new call must be rejected. It then counts as rejected, so the caller need not create it. */
+  /**
+   * True if a new call must be rejected for overload (load shedding). The rejection is recorded here, so the caller
+   * does not need to create the call and pass it to `add`.
+   */
   sheds(shardId: ShardId, timeoutMs: number, isRepeatable = false, call?: Call): boolean {
     const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
     if (shard === undefined || !hasWaiting(shard)) return false;
@@ -125,15 +135,16 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * The host keeps an abandoned call until its timeout, so the call still counts for its shard. It leaves the window,
-   * which two stuck shards would otherwise fill for that long.
+   * Records that the client has stopped waiting for a sent call. The host keeps the call until its timeout, so the call
+   * still counts towards its shard's limit. It stops counting against the window, which two stuck shards would
+   * otherwise fill for that long.
    */
   abandon(call: Call): void {
     call.isAbandoned = true;
     this.#addOpen(this.#shardOf(call.shardId), 0, call.weight);
   }
 
-  /** An open call of the shard was still waiting for its turn on the host at `progressMs`. */
+  /** Records that the shard made progress at `progressMs`: a sent call was then still advancing in the host's queue. */
   onProgress(shardId: ShardId, progressMs: number): void {
     const shard = this.#shardOf(shardId);
     shard.servedMs = Math.max(shard.servedMs, progressMs);
@@ -148,7 +159,10 @@ export class CallQueue<Call extends QueuedCall> {
     this.advance(nowMs);
   }
 
-  /** Must be called regularly, also while the host is silent. */
+  /**
+   * Updates the cached time, rejects expired calls and sends the calls that fit. It must be called regularly, also
+   * while the host is silent.
+   */
   advance(nowMs: number): void {
     this.#nowMs = nowMs;
     this.#fill();
@@ -175,7 +189,7 @@ export class CallQueue<Call extends QueuedCall> {
     }
   }
 
-  /** The lane whose turn it is, among those whose first call may be sent. */
+  /** Returns the next lane in round-robin order whose first call may be sent. */
   #nextLaneOf(shard: Shard<Call>): CallLane<Call> | undefined {
     if (this.#mayPass(shard)) return shard.main;
     for (const lane of shard.lanes) {
@@ -185,7 +199,7 @@ export class CallQueue<Call extends QueuedCall> {
     return undefined;
   }
 
-  /** Removes the calls before the first one that is still worth sending. */
+  /** Removes settled and expired calls from the front of the lane, and rejects the expired calls. */
   #dropExpired(lane: CallLane<Call>): void {
     for (let call = lane.first; call !== undefined; call = lane.first) {
       if (!call.isSettled && !lane.hasExpired(call, this.#nowMs)) return;
@@ -202,8 +216,8 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * A shard that has used up its share depends on the progress of its own calls. Any other shard depends on that of all
-   * calls.
+   * Returns when the lane last made progress. If its shard has used up its share of the window, only answers for that
+   * shard let the lane advance. Otherwise an answer for any shard counts.
    */
   #progressMsOf(shard: Shard<Call>, { first }: CallLane<Call>): number {
     return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;
@@ -240,15 +254,19 @@ export class CallQueue<Call extends QueuedCall> {
     return this.#open === 0 || (!this.#isWindowFull && this.#openBytes + streamBytesOf(call) <= this.#window.bytes);
   }
 
-  /** Waiting shards get equal shares. Otherwise two hot shards would take back every slot that a third shard frees. */
+  /**
+   * True if the shard is within its limits, so that it may send the call. All shards with waiting calls get equal
+   * shares of the window. Otherwise two hot shards would take back every slot that a third shard frees.
+   */
   #maySend({ open, smallBytes, largeBytes }: Shard<Call>, call: Call): boolean {
     const hasSlot = open * Math.max(2, this.#turns.length) < this.#window.calls;
     return open === 0 || (hasSlot && (isLarge(call) ? largeBytes : smallBytes) < SHARD_WINDOW_BYTES);
   }
 
   /**
-   * After the window has shrunk, a hot object's open calls can keep their shard above its share for seconds. The other
-   * objects get every second slot that becomes free in that time.
+   * True if the main lane may send a call although its shard is above its share of the window. After the window has
+   * shrunk, a hot object's unanswered calls can keep their shard above its share for seconds. The shard's other objects
+   * get every second slot that becomes free in that time.
    */
   #mayPass({ main, hot, freedExcess, smallBytes }: Shard<Call>): boolean {
     return freedExcess >= 2 && hot !== undefined && main.length > 0 && smallBytes < SHARD_WINDOW_BYTES;

@@ -1,6 +1,7 @@
 /**
- * The client's side of a call stream. Calls made in the same turn of the event loop are sent in one message, and
- * calls of objects as one block for each shard. CallQueue limits how many calls the host has at a time.
+ * The client's side of a call stream: a bidirectional gRPC stream that carries many calls to one host. Calls made in
+ * the same event loop iteration are sent in one message. Within a message, the calls to objects are packed into one
+ * batch, called a block, for each shard. CallQueue limits how many unanswered calls the host has at a time.
  *
  * Invariants: a call that was not sent has no effect and ends `rejected`. A call that was sent and not answered ends
  * `unknown`, unless the host says that it did not accept it.
@@ -53,7 +54,10 @@ import { CONNECT_MS, GRACE_MS, POLL_MS } from "./timing.js";
 export class BacklogError extends OpError {
   readonly #isStalled: boolean;
 
-  /** The queue makes no progress, so another host may be able to serve the call. Otherwise the shard is overloaded. */
+  /**
+   * True if the queue makes no progress, so another host may be able to serve the call. False if the shard is
+   * overloaded.
+   */
   get isStalled(): boolean {
     return this.#isStalled;
   }
@@ -76,7 +80,7 @@ interface AbandonedCall {
   readonly lateRejection?: OpError | undefined;
 }
 
-/** The timeout of a call that the host has not answered, not even with a timeout of its own. */
+/** The error for a call that timed out in the client without any answer from the host, not even a timeout error. */
 export class SilenceError extends OpError {
   readonly #call: AbandonedCall;
   readonly #isResponsive: () => boolean;
@@ -87,12 +91,15 @@ export class SilenceError extends OpError {
     this.#isResponsive = isResponsive;
   }
 
-  /** Set once the host has answered that the call had no effect. */
+  /** The host's error, if the host has answered after the timeout that the call had no effect. */
   get lateRejection(): OpError | undefined {
     return this.#call.lateRejection;
   }
 
-  /** True while the host responds although it has the call. Then only its replica makes no progress. */
+  /**
+   * True if the host has responded to something else since the call timed out, and is not silent. Then the host is
+   * alive, and only its replica of the shard makes no progress.
+   */
   get isHostResponsive(): boolean {
     return this.#isResponsive();
   }
@@ -107,7 +114,10 @@ export class SilenceError extends OpError {
 const IDLE_MS = 1_000;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
-/** After this time without progress, the client asks the host whether the call is waiting for its turn. */
+/**
+ * When a sent call has made no progress for this long, the client asks the host how long the calls of that shard wait
+ * in the host's queue.
+ */
 const ASK_WAIT_MS = 500;
 
 type Call = SingleCall | PackedCall;
@@ -123,9 +133,12 @@ export class CallStream {
   );
   /** Calls that are sent and not answered, by id. */
   #open = new Map<number, SingleCall | CallBlock>();
-  /** The newest block of each shard, which accepts calls until it is sent. */
+  /** The newest block (batch of object calls) of each shard. Further calls are added to the block until it is sent. */
   readonly #lastBlocks = new Map<ShardId, CallBlock>();
-  /** False for a host before 0.4. It gets no call of objects, because it would ignore the fields that it does not know. */
+  /**
+   * True if the host accepts blocks of object calls. A host before version 0.4 does not. It is sent no object calls at
+   * all, because it would ignore the fields that it does not know.
+   */
   #takesBlocks = false;
   readonly #timer: TimerHandle;
   #outgoing: (SingleCall | CallBlock)[] = [];
@@ -134,20 +147,26 @@ export class CallStream {
   /** The part of the window that separate gRPC calls use. */
   #separateWeight = 0;
   readonly #gathering = new Gathering();
-  /** Set while the outgoing calls wait for more. */
+  /** The timer that sends the outgoing calls. It is set while they wait for more calls to share their message. */
   #wait: TimerHandle | undefined;
   #isScheduled = false;
   #lastId = 0;
   #rejected: Pick<Call, "reject">[] = [];
   /** The number of calls of each shard that were rejected since the last message. The host reports them to operators. */
   readonly #shed = new Map<ShardId, number>();
-  /** How long the calls of each shard wait on the host, from the answers and reports since the last tick. */
+  /**
+   * How long the calls of each shard wait in the host's queue, in milliseconds. The values come from the answers and
+   * the host's reports since the last tick.
+   */
   readonly #waits = new Map<ShardId, number>();
   #askedWaitsMs = NEVER;
   #ticks = 0;
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
-  /** True until the first reply, and from the timeout of a call that was sent until the next reply. */
+  /**
+   * True while the client expects some reply on the stream: until the first reply, and from the timeout of a sent call
+   * until the next reply.
+   */
   #owesReply = true;
   #owingTicks = 0;
   #isMute = false;
@@ -208,7 +227,10 @@ export class CallStream {
     });
   }
 
-  /** Like `ask`, in a block. Needs a call that `isPackable`. */
+  /**
+   * Like `ask`, but packs an object call into a block with other calls of its shard. `isPackable` must be true for the
+   * call.
+   */
   askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const call = new OpenCall(content.shardId, content, settler, limit);
     call.key = content.key;
@@ -217,7 +239,10 @@ export class CallStream {
     else call.reject(new OldHostError(this.#connection.address));
   }
 
-  /** The result of a call that the queue would reject, without the cost of creating the call. */
+  /**
+   * Returns a promise that rejects if the queue would reject a new call for overload, and otherwise undefined. This
+   * saves the cost of creating a call that would only be rejected.
+   */
   rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
     if (!this.#queue.sheds(shardId, timeoutMs)) return undefined;
     return new Promise((_resolve, reject) => this.#rejectSoon({ shardId, reject }));
@@ -263,7 +288,10 @@ export class CallStream {
     else if (!this.#isScheduled && (this.#wait === undefined || this.#waitMs() === 0)) this.#schedule();
   }
 
-  /** A separate call has its own timer, and outlives the stream. */
+  /**
+   * Waits for the answer of a call that was sent as a separate gRPC call. Such a call has its own timeout, and
+   * continues even if the stream ends.
+   */
   async #awaitSeparate(call: SingleCall, answer: Promise<AnswerSent>): Promise<void> {
     let isServed = true;
     this.#separateWeight += call.weight;
@@ -285,7 +313,10 @@ export class CallStream {
     this.#outgoing.push(sent);
   }
 
-  /** Rejects at the end of the turn. Otherwise a caller that retries immediately would keep all answers from arriving. */
+  /**
+   * Rejects the call at the end of this event loop iteration. If it were rejected immediately, a caller that retries in
+   * a tight loop would keep the process from reading any answers.
+   */
   #rejectSoon(call: Pick<Call, "shardId" | "reject">): void {
     this.#shed.set(call.shardId, (this.#shed.get(call.shardId) ?? 0) + 1);
     this.#rejected.push(call);
@@ -301,19 +332,22 @@ export class CallStream {
       if (waitMs === 0) this.#flush();
       else if (this.#outgoing.length > 0) this.#wait ??= this.#env.timers.after(waitMs, () => this.#flush());
       if (this.#rejected.length === 0) return;
-      // Shared, because creating an error costs more than a whole call.
+      // All rejected calls share one error, because creating an error costs more than a whole call.
       const error = this.#backlogError(false);
       for (const call of this.#rejected) call.reject(error);
       this.#rejected = [];
     });
   }
 
-  /** The calls that a silent host leaves unanswered fill its window, however few the client makes. */
+  /**
+   * Returns the error for a call that the queue rejects. If the host is silent, the error says so instead of reporting
+   * overload: unanswered calls fill the window of a silent host, however few calls the client makes.
+   */
   #backlogError(isStalled: boolean): OpError {
     return this.#connection.silence() ?? new BacklogError(isStalled);
   }
 
-  /** How long the outgoing calls may wait for more. */
+  /** How long the outgoing calls may wait for more calls to share their message. */
   #waitMs(): number {
     return this.#gathering.waitMs(this.#outgoingWeight, this.#queue.open - this.#separateWeight - this.#outgoingWeight);
   }
@@ -376,7 +410,7 @@ export class CallStream {
     if (answer.more === true) call.parts ??= [];
     if (read?.data) call.parts?.push(read.data);
     if (answer.more === true) return false;
-    // A forwarder that names a silent host does not answer for it.
+    // If a forwarding host reports that the target host is unreachable, the target has not answered the call.
     call.isAnswered = !call.isForwarded || error?.code !== "DL_ERR_UNREACHABLE";
     this.#queue.answered(call, !error?.retryable);
     if (error) call.reject(errorFromWire(error));
@@ -388,7 +422,10 @@ export class CallStream {
     return true;
   }
 
-  /** Returns false while calls of the block are open. Throws MalformedError. */
+  /**
+   * Settles the calls of the block that this answer covers. Returns false while the block has unanswered calls. Throws
+   * MalformedError.
+   */
   #answerBlock(block: CallBlock, answer: AnswerSent): boolean {
     const { objectBlock, error, position } = answer;
     if (objectBlock) {
@@ -483,8 +520,8 @@ export class CallStream {
   }
 
   /**
-   * A call makes progress until it is older than the wait of its shard. So a call that was lost is given up, even if
-   * the shard answers later calls.
+   * Extends the progress time of a sent call while it is probably still in the host's queue, which is until the call is
+   * older than the queue wait of its shard. So a call that was lost is given up, even if the shard answers later calls.
    */
   #updateProgress(call: Call, nowMs: number): void {
     const waitMs = this.#waits.get(call.shardId);
@@ -493,7 +530,7 @@ export class CallStream {
     this.#queue.onProgress(call.shardId, call.progressMs);
   }
 
-  /** The host keeps the call, so a late answer may still arrive. */
+  /** Stops waiting for a sent call, and rejects it. The host keeps the call, so a late answer may still arrive. */
   #abandon(call: Call): void {
     const hasResponded = this.#connection.liveness.watchResponse();
     this.#owesReply = true;
@@ -502,7 +539,10 @@ export class CallStream {
     call.reject(new SilenceError(call, () => !call.isForwarded && !this.#isEnded && hasResponded()));
   }
 
-  /** The queue itself checks only its oldest calls, which may have longer timeouts than the calls behind them. */
+  /**
+   * Checks the deadline of every queued call. The queue itself checks only its oldest calls, which may have longer
+   * timeouts than the calls behind them.
+   */
   #checkWaiting(nowMs: number): void {
     const { state } = this.#connection.liveness;
     let stalled: OpError | undefined;
@@ -517,9 +557,10 @@ export class CallStream {
   }
 
   /**
-   * A stream is mute if it owes a reply for longer than connecting takes, while its host answers pings: a proxy has lost
-   * the stream. Ticks are counted, so that a pause of this process does not count. Later calls get another stream. The
-   * open calls keep their time, because the host may only be slow.
+   * Stops using the stream if it is mute: a reply is overdue for longer than `CONNECT_MS`, although the host answers
+   * pings. That happens when a proxy has lost the stream. The time is counted in ticks, so that a pause of this process
+   * does not count. Later calls get another stream. Calls that were already sent keep waiting until their timeout,
+   * because the host may only be slow.
    */
   #leaveIfMute(): void {
     const { liveness, isClosed } = this.#connection;

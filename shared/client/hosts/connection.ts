@@ -1,4 +1,7 @@
-/** The channel of this process to one host, and whether the host responds on it. HostLinks can share one. */
+/**
+ * The gRPC channel from this process to one host, and the detection of whether the host responds on it. Several
+ * HostLinks can share one Connection.
+ */
 
 import { type Access, clientEnvOf, type HostChannel, openChannel } from "../../access/index.js";
 import type { ClientEnv } from "../../env/plain-env.js";
@@ -19,7 +22,7 @@ export class Connection {
   readonly env: ClientEnv;
   readonly channel: HostChannel;
   readonly liveness: Liveness;
-  /** The caller has other hosts, so it does not wait for a silent one. */
+  /** True if the caller can use other hosts, so calls do not wait for this host while it is silent. */
   readonly leavesSilent: boolean;
   readonly #closed = new AbortController();
   #silence: SilentHostError | undefined;
@@ -46,14 +49,17 @@ export class Connection {
     return this.channel.isConnected;
   }
 
-  /** The error for calls while the host is silent. They share it, because an error costs more than a whole call. */
+  /**
+   * Returns the error for calls while the host is silent, and otherwise undefined. All calls share one error, because
+   * creating an error costs more than a whole call.
+   */
   silence(): SilentHostError | undefined {
     if (!this.liveness.isSilent()) return undefined;
     this.#silence ??= new SilentHostError(this.address);
     return this.#silence;
   }
 
-  /** Throws unless there is a connection. */
+  /** Connects if necessary. Rejects with the outcome `rejected` if no connection is established. */
   async ready(timeoutMs: number): Promise<void> {
     if (this.isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     if (this.isConnected) return;
@@ -65,7 +71,7 @@ export class Connection {
     throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
   }
 
-  /** Checks that the host responds until `answer` settles. */
+  /** Returns the result of `answer`, and monitors the host's liveness while `answer` is pending. */
   awaiting<T>(answer: Promise<T>): Promise<T> {
     return answer.finally(this.liveness.add({ isWaiting: () => true, onSilent: () => {} }));
   }
@@ -78,7 +84,7 @@ export class Connection {
     else this.channel.close();
   }
 
-  /** A rejection is an answer, too. */
+  /** Resolves to true if the host answers a ping. An error from the host counts as an answer, too. */
   async #ping(): Promise<boolean> {
     try {
       await this.channel.call(NODE_HOST_SERVICE.ping, {}, { timeoutMs: CONNECT_MS, signal: this.#closed.signal });

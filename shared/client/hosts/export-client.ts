@@ -14,7 +14,10 @@ export class ExportClient {
     this.#link = new HostLink(new Connection(address, Access.of(access)));
   }
 
-  /** Yields an export of the pinned state, or of the current state if `pinnedIndex` is 0. */
+  /**
+   * Yields an export of a shard in chunks. It exports the state that `HostClient.pinState` has pinned at `pinnedIndex`,
+   * or the current state if `pinnedIndex` is 0.
+   */
   stream(
     shardId: ShardId,
     pinnedIndex: Index,

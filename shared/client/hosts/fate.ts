@@ -1,10 +1,11 @@
 /**
- * Decides what happens to an attempt that has no answer yet. The same rules apply while the attempt waits for a
- * connection or in the queue, on a call stream, as a separate gRPC call, and before the first value of a watch.
+ * Decides what happens to an unanswered attempt, which is one try of a call on one host. The same rules apply while the
+ * attempt waits for a connection or in the queue, on a call stream, as a separate gRPC call, and before the first value
+ * of a watch.
  *
  * A frozen host and a host that runs a slow call look the same: both are silent, and their kernel accepts connections.
- * Quick calls must leave such a host. The slow call must stay, because it would block the next host too, and two blocked
- * hosts cost every shard on them its quorum.
+ * Quick calls must move from such a host to another host. The slow call must stay, because it would block the next host
+ * too, and two blocked hosts cost every shard on them its quorum.
  *
  * This file is pure. All times are milliseconds on the client's clock.
  */
@@ -12,25 +13,27 @@ import { LIMITS } from "../../limits.js";
 import { DEFAULT_TIMEOUT_MS, RESPONSE_MS, SILENCE_MS } from "./timing.js";
 
 /**
+ * What to do with an unanswered attempt of a call:
  * - `wait`: nothing is wrong yet.
- * - `hold`: the host is unresponsive, but the attempt stays, because it may be the cause or cannot be repeated.
+ * - `hold`: the host is unresponsive, but the attempt keeps waiting there, because it may be what blocks the host, or
+ *   because it cannot be repeated.
  * - `move`: the attempt ends, and the call continues on another host.
  * - `fail`: the call has no time left.
  */
 export type Fate = "wait" | "hold" | "move" | "fail";
 
-/** A time before every other. */
+/** The timestamp of an event that has not happened. It is earlier than every real time. */
 export const NEVER = Number.NEGATIVE_INFINITY;
 
 export interface AttemptState {
   readonly isSent: boolean;
   /** When the attempt was sent, or when it began to wait if it is not sent yet. */
   readonly startedMs: number;
-  /** How long the attempt may make no progress. For a call that cannot be repeated, this reaches `endMs`. */
+  /** How long the attempt may make no progress. For a call that cannot be repeated, the limit lasts until `endMs`. */
   readonly limitMs: number;
   /** The deadline of the whole call. */
   readonly endMs: number;
-  /** See `holdUntilMs`. */
+  /** Until when the attempt may keep waiting on a blocked host. The function `holdUntilMs` computes it. */
   readonly holdUntilMs: number;
 }
 
@@ -45,25 +48,30 @@ export interface HostState {
 }
 
 /**
+ * Decides whether an unanswered attempt keeps waiting, moves to another host, or fails.
+ *
  * `progressMs` is when the attempt last came closer to its answer: the host served a call ahead of it in the queue, or
- * data was transferred. Moving would only lose the place in the queue, or transfer the same data again.
+ * data was transferred. An attempt that makes progress is not overdue, because moving it would only lose its position
+ * in the queue, or transfer the same data again.
  */
 export function decideFate(attempt: AttemptState, host: HostState, progressMs: number, nowMs: number): Fate {
   const { startedMs, endMs } = attempt;
   if (nowMs >= endMs) return "fail";
   const isOverdue = nowMs - Math.max(startedMs, progressMs) >= attempt.limitMs;
   if (!isOverdue && !host.isSilent) return "wait";
-  // The answer may be unread, and a host in the same process was paused too.
+  // This process was paused during the attempt, so wait a little longer. The answer may have arrived without being read
+  // yet, and a host in the same process was paused too.
   if (startedMs < host.pausedMs && nowMs < Math.min(host.pausedMs + SILENCE_MS, endMs - RESPONSE_MS)) return "wait";
   if (!attempt.isSent || attempt.holdUntilMs === NEVER) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
-  // The watchdog ends a longer command. After a block, the host may need to find the new leader before it can answer.
+  // A command blocks its host for at most `objectCommandMs`, because a watchdog then terminates the host. After being
+  // blocked, the host may need to find the new leader before it can answer.
   const answerDueMs = Math.min(host.blockedToMs, startedMs + LIMITS.objectCommandMs) + SILENCE_MS;
   return nowMs < Math.min(answerDueMs, attempt.holdUntilMs) ? "hold" : "move";
 }
 
-/** A call that runs application code on the one host that receives it. */
+/** A call that runs application code on the host that receives it, and so may block that host's event loop. */
 export interface BlockingCall {
   readonly timeoutMs: number;
   readonly endMs: number;
@@ -74,7 +82,10 @@ export interface BlockingCall {
   readonly hasOtherHosts: boolean;
 }
 
-/** Until when a blocked host may keep an attempt of this call. `NEVER` if the attempt leaves a silent host. */
+/**
+ * Returns until when an attempt of this call may keep waiting on a blocked host. `NEVER` means that the attempt moves
+ * to another host as soon as its host is silent.
+ */
 export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
   // A call that may have blocked two hosts must not block a third.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;

@@ -1,19 +1,19 @@
 /**
- * Decides whether new calls wait for those in flight, as in Nagle's algorithm. A message costs both sides as much as
- * dozens of calls in it, and starts a round of turns and flushes on three hosts. Without the wait, the calls of a busy
- * client split into ever smaller messages.
+ * Decides whether new calls are delayed while other calls are in flight, so that they can share a message, as in
+ * Nagle's algorithm. A message costs both sides as much as dozens of calls in it, and causes event loop iterations and
+ * flushes on three hosts. Without the delay, the calls of a busy client split into ever smaller messages.
  *
- * Invariant: a call waits at most twice the time in which the host has recently given its fastest answer, so slow writes
- * hardly hold up quick reads. Nothing waits for calls that hang, such as those to a shard without a quorum.
+ * Invariant: a call is delayed by at most twice the host's lowest recent latency, so slow writes hardly delay quick
+ * reads. Calls that hang, such as those to a shard without a quorum, cause no delay.
  */
 
-/** With fewer calls in flight, new ones leave immediately. */
+/** With fewer calls than this in flight, new calls are sent immediately. */
 const BUSY_CALLS = 8;
-/** This many calls are worth a message of their own. */
+/** Once this many calls have been collected, their message is sent without further delay. */
 const ENOUGH_CALLS = 128;
-/** The most time that a call gives up in order to share a message or a block. */
+/** The most time that a call may lose in order to share a message, or a batch of object calls, with other calls. */
 export const GATHER_MAX_MS = 10;
-/** A call hangs when it has been open for this long. */
+/** A call that has been unanswered for this long counts as hanging. New calls are not delayed for its sake. */
 export const HANGING_MS = 100;
 
 export class Gathering {
@@ -22,7 +22,9 @@ export class Gathering {
   #shortestSinceMs = Number.POSITIVE_INFINITY;
   #hanging = 0;
 
-  /** The latency must not include the wait, which would then feed on itself. */
+  /**
+   * Records the latency of an answer. It must not include the batching delay, or each delay would lengthen the next.
+   */
   onAnswer(latencyMs: number): void {
     if (latencyMs < this.#shortestSinceMs) this.#shortestSinceMs = latencyMs;
   }
@@ -34,7 +36,10 @@ export class Gathering {
     this.#shortestSinceMs = Number.POSITIVE_INFINITY;
   }
 
-  /** Whole milliseconds for which `gathered` calls may wait for more; 0 if they leave now. */
+  /**
+   * Returns for how many whole milliseconds the `gathered` unsent calls may wait for more calls, or 0 if they must be
+   * sent now.
+   */
   waitMs(gathered: number, inFlight: number): number {
     if (inFlight - this.#hanging < BUSY_CALLS || gathered >= ENOUGH_CALLS) return 0;
     return Math.floor(Math.min(2 * this.#shortestMs, 2 * this.#shortestSinceMs, GATHER_MAX_MS));

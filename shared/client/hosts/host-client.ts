@@ -117,7 +117,9 @@ export class HostClient {
     return this.#link.connection;
   }
 
-  /** Opens the call stream ahead of the first call. A failure is left to that call. @internal */
+  /**
+   * Opens the call stream ahead of the first call. A failure is ignored, because that call will report it. @internal
+   */
   prepare(): void {
     this.#link.prepare(limitOf(DEFAULT_TIMEOUT_MS)).catch(() => {});
   }
@@ -143,7 +145,7 @@ export class HostClient {
     return answer;
   }
 
-  /** Does not copy `command`, which must stay unchanged until the call has ended. @internal */
+  /** Like `propose`, but does not copy `command`, which must stay unchanged until the call has ended. @internal */
   sendProposal(
     shardId: ShardId,
     command: Uint8Array,
@@ -181,8 +183,9 @@ export class HostClient {
   }
 
   /**
-   * Queries the state machine. The answer has every write that was acknowledged before the read, or `maxAgeMs` before
-   * it; with `stale` it may be arbitrarily old. Undefined if the app's lookup returned nothing.
+   * Queries the state machine. The answer reflects every write that was acknowledged before the read began, or at least
+   * `maxAgeMs` before it. With `stale` the answer may be arbitrarily old. Resolves to undefined if the app's `lookup`
+   * returned nothing.
    */
   read(
     shardId: ShardId,
@@ -214,7 +217,10 @@ export class HostClient {
     });
   }
 
-  /** Like `callObject`, without a promise. The settler may get an error synchronously. @internal */
+  /**
+   * Like `callObject`, but passes the result to `settler` instead of allocating a promise. The settler may get an error
+   * synchronously. @internal
+   */
   sendObjectCall(
     call: ObjectCall,
     timeoutMs: number,
@@ -246,10 +252,12 @@ export class HostClient {
   }
 
   /**
-   * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
-   * read. Later ones follow each change of the answer; a slow reader only gets the newest one. `timeoutMs` limits the
-   * time until the first value. Throws when the host loses the leader of the shard, or is not reached. Then watch
-   * again, on any host, with `after`: the index of the last value. ShardClient does that by itself.
+   * Watches a query: yields its answer now, and again whenever the answer changes. Use it with `for await`. The first
+   * value is a linearizable read. A slow reader only gets the newest value. `timeoutMs` limits the time until the first
+   * value.
+   *
+   * Throws when the host loses the leader of the shard, or cannot be reached. Then watch again, on any host, and pass
+   * the index of the last value as `after`. ShardClient does that automatically.
    */
   watch(
     shardId: ShardId,
@@ -259,7 +267,7 @@ export class HostClient {
     return this.openWatch(shardId, query instanceof Uint8Array ? Buffer.from(query) : query, options, false);
   }
 
-  /** With `leavesSilent` the watch also throws when the host falls silent. @internal */
+  /** Implements `watch`. With `leavesSilent`, the watch also throws when the host stops responding. @internal */
   async *openWatch(
     shardId: ShardId,
     query: BytesInput,
@@ -309,8 +317,8 @@ export class HostClient {
     return membershipFromWire(await this.#link.call(NODE_HOST_SERVICE.getShardMembership, request, limit));
   }
 
-  // Each change resolves to the new config change index when the host has applied it. It is rejected unless
-  // `configChangeIndex` is the current one; 0 disables the check.
+  // Each of the following membership changes resolves to the new config change index when the host has applied it. A
+  // change is rejected unless `configChangeIndex` is the shard's current config change index; 0 disables the check.
 
   /** Adds a voter, or promotes a non-voting member; see NodeHost.requestAddReplica. */
   requestAddReplica(
@@ -370,7 +378,10 @@ export class HostClient {
     return this.requestAddWitness(shardId, replicaId, target, configChangeIndex ?? 0, rest);
   }
 
-  /** Transfers leadership of the shard to another voter. This host must be the leader's. Resolves to the new leader. */
+  /**
+   * Transfers leadership of the shard to another voter, and resolves to the new leader. This host must run the current
+   * leader.
+   */
   async transferLeader(
     shardId: ShardId,
     targetReplicaId: ReplicaId,
@@ -501,7 +512,7 @@ export class HostClient {
     await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, limitOf(timeoutMs, undefined));
   }
 
-  /** Lets every replica hash its state at a new log entry; see NodeHost.markState. */
+  /** Appends a log entry at which every replica hashes its state, and resolves to its index; see NodeHost.markState. */
   async markState(shardId: ShardId, options?: ClientCallOptions): Promise<Index> {
     const timeoutMs = this.#timeoutOf(options);
     const reply = await this.#link.call(
@@ -512,7 +523,7 @@ export class HostClient {
     return reply.index ?? 0;
   }
 
-  /** State hash of the host's replica at a mark; see NodeHost.stateAt. */
+  /** Returns the state hash of the host's replica at an index that `markState` has returned; see NodeHost.stateAt. */
   async stateAt(
     shardId: ShardId,
     index: Index,
@@ -534,7 +545,10 @@ export class HostClient {
     };
   }
 
-  /** Makes the host's replica read its data once for this mark, and returns the progress. For scrubs. @internal */
+  /**
+   * Makes the host's replica read its stored data, as part of a scrub, and returns the progress. The data is read once
+   * for each `index` that `markState` has returned. @internal
+   */
   async readDataAt(
     shardId: ShardId,
     index: Index,
@@ -552,8 +566,9 @@ export class HostClient {
   }
 
   /**
-   * Follows the hosts and shards of the deployment, as this host knows them: the whole state first, then the changes.
-   * Throws when the connection to the host is lost; end it with `break`. ShardRegistry also moves on to other hosts.
+   * Streams the hosts and shards of the deployment, as this host knows them: the whole state first, then the changes.
+   * Throws when the connection to the host is lost. End the loop with `break`. Unlike this method, ShardRegistry
+   * switches to another host after a lost connection.
    */
   async *watchRegistry(options?: { readonly signal?: AbortSignal }): AsyncGenerator<RegistryChange> {
     this.#check.names(options, { signal: true });

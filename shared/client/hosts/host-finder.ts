@@ -1,10 +1,13 @@
 /**
- * Finds the hosts that a ShardRegistry may follow, and so decides which deployment a client talks to. Hosts are asked
- * concurrently, so the waits for silent hosts do not add up.
+ * Finds the hosts from which a ShardRegistry may stream the registry, and so decides which deployment a client talks
+ * to. The seeds are the host addresses that the application has configured. Hosts are asked concurrently, so the waits
+ * for silent hosts do not add up.
  *
  * Invariants:
- * - The first deployment is the one that most of the answering seeds name. A host that names none is accepted.
- * - The client moves to another one only if no host of its own answers, and most of all seeds name the same new one.
+ * - The client starts with the deployment that most of the answering seeds report. A host that reports no deployment is
+ *   accepted.
+ * - The client switches to another deployment only if no host of its current deployment answers, and a majority of all
+ *   seeds report the same new deployment.
  */
 
 import { pause } from "../../env/env.js";
@@ -13,7 +16,9 @@ import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-ranking.js";
 import { RESPONSE_MS } from "./timing.js";
 
-/** How many hosts are asked concurrently, besides the seeds. */
+/**
+ * How many hosts are asked concurrently, apart from the seeds (the configured addresses), which are all asked together.
+ */
 const GROUP_HOSTS = 16;
 
 export interface HostFinderOptions {
@@ -23,18 +28,18 @@ export interface HostFinderOptions {
   /** The addresses in the registry. */
   known(): readonly string[];
   onError(error: OpError): void;
-  /** `isMove`: the client had another deployment before. */
+  /** Called when the deployment is chosen. `isMove` is true if the client has switched from another deployment. */
   onDeployment(deploymentId: number, isMove: boolean): void;
   warn(text: string): void;
 }
 
-/** The deployments that hosts have named, by address, in the order of their answers. */
+/** The deployment id that each host has reported, by the host's address, in the order of the answers. */
 type Answers = Map<string, number>;
 
 export class HostFinder {
   readonly #seeds: readonly string[];
   readonly #options: HostFinderOptions;
-  /** The hosts of other deployments that a warning has named, each with its deployment. */
+  /** The hosts of other deployments about which a warning was already given, each with its deployment id. */
   readonly #warned: Answers = new Map();
   #deploymentId = 0;
 
@@ -43,20 +48,24 @@ export class HostFinder {
     this.#options = options;
   }
 
-  /** 0 while no host has named one. */
+  /** The id of the client's deployment, or 0 while no host has reported a deployment. */
   get deploymentId(): number {
     return this.#deploymentId;
   }
 
-  /** False if a followed host that names this deployment must be left. */
+  /**
+   * True if the client may use a host that reports this deployment id. If the client has no deployment yet, it adopts
+   * this one.
+   */
   accepts(deploymentId: number): boolean {
     if (this.#deploymentId === 0 && deploymentId !== 0) this.#take(deploymentId);
     return deploymentId === 0 || deploymentId === this.#deploymentId;
   }
 
   /**
-   * One round: yields the hosts of the client's deployment that answer, seeds first. Throws DL_ERR_DEPLOYMENT_MISMATCH
-   * if the first choice has no majority.
+   * Asks each host once, and yields the addresses of the answering hosts of the client's deployment, seeds first.
+   * Throws DL_ERR_DEPLOYMENT_MISMATCH if the client has no deployment yet, and no deployment has a majority among the
+   * answering seeds.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;
@@ -107,7 +116,7 @@ export class HostFinder {
   }
 
   #survey(addresses: readonly string[]): Survey {
-    // The first to answer is followed, so the random order spreads the applications over the hosts.
+    // The registry streams from the first host that answers, so the random order spreads the clients over the hosts.
     return new Survey(shuffled(addresses, this.#options.env.random), async (address) => {
       try {
         const deploymentId = await this.#options.ask(address);
@@ -153,7 +162,7 @@ class Survey {
     }
   }
 
-  /** Also resolves when no more answers can come. */
+  /** Resolves when `isMet` returns true, or when no more answers can come. */
   async until(isMet: () => boolean): Promise<void> {
     while (this.#open > 0 && !isMet()) await new Promise<void>((wake) => this.#waiting.push(wake));
   }
@@ -169,7 +178,7 @@ class Survey {
   }
 }
 
-/** The deployment that more than half of `count` hosts name. */
+/** Returns the deployment id that more than half of `count` hosts have reported, if there is such an id. */
 function majorityOf(answers: Answers, count: number): number | undefined {
   const named = [...answers.values()].filter((deploymentId) => deploymentId !== 0);
   return named.find((deploymentId) => 2 * named.filter((other) => other === deploymentId).length > count);

@@ -1,6 +1,6 @@
 /**
- * The calls of one caller to one host: proposals, reads and calls of objects on a call stream, everything else as
- * separate gRPC calls. It never retries.
+ * Sends the calls of one caller to one host. Proposals, reads and calls to objects share a call stream
+ * (call-stream.ts), and everything else is a separate gRPC call. It never retries.
  *
  * Invariant: a call that was certainly not sent ends `rejected`.
  */
@@ -29,8 +29,8 @@ import {
 import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
 
 /**
- * Larger commands and queries are separate gRPC calls, because they would delay the calls behind them in the stream.
- * Calls of objects have no such method, and use the stream at any size.
+ * Commands and queries above this size are sent as separate gRPC calls, because they would delay the calls behind them
+ * in the call stream. Calls to objects have no separate gRPC method, so they use the stream at any size.
  */
 const STREAMED_BYTES_MAX = 256 * 1024;
 
@@ -54,13 +54,17 @@ export class HostLink {
     return await this.askFor(shardId, question, limit, unchanged);
   }
 
-  /** Like `ask`, with a single promise for the converted answer. Throws DL_ERR_INVALID_ARGUMENT. */
+  /**
+   * Like `ask`, but passes the answer through `convert` without allocating a second promise. Throws
+   * DL_ERR_INVALID_ARGUMENT.
+   */
   askFor<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
     // The wire format would silently alter an invalid id, and the call would reach another shard.
     checkUint("shardId", shardId);
     const bytes = bytesOf(question);
     const objectCall = question.objectCall ?? question.forward?.objectCall;
-    // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
+    // No host accepts arguments of this size, and a message beyond gRPC's size limit would end the stream with all its
+    // other calls.
     if (objectCall && bytes > LIMITS.commandBytesMax) {
       const what = `${bytes} bytes of arguments of ${objectCall.name}`;
       return Promise.reject(new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`));
@@ -74,12 +78,17 @@ export class HostLink {
     return this.#openStream(limit).then((stream) => stream.ask(shardId, question, limit, transport));
   }
 
-  /** See `CallStream.rejection`. A call for a silent host is not rejected, because its caller tries another host. */
+  /**
+   * Returns a promise that rejects if a new call would be rejected for overload; see `CallStream.rejection`. A call to
+   * a silent host is not rejected here, because its caller tries another host.
+   */
   rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
     return this.connection.liveness.isSilent() ? undefined : this.#stream?.rejection(shardId, timeoutMs);
   }
 
-  /** Sends the call of an object, packed if the call allows it. Throws DL_ERR_INVALID_ARGUMENT. */
+  /**
+   * Sends a call to an object, in a batch with other calls if `isPackable` allows it. Throws DL_ERR_INVALID_ARGUMENT.
+   */
   askObject(call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const { shardId } = call;
     const stream = this.#stream;
@@ -95,12 +104,18 @@ export class HostLink {
     }
   }
 
-  /** Opens the call stream, or throws with the outcome `rejected`. Connecting continues after `limit`. */
+  /**
+   * Opens the call stream, or throws with the outcome `rejected`. If `limit` expires first, the attempt to connect
+   * continues in the background.
+   */
   async prepare(limit: CallLimit): Promise<void> {
     if (this.#stream?.isEnded !== false) await this.#openStream(limit);
   }
 
-  /** The host gets `leftMs`, and the attempt may make no progress for `limitMs`. */
+  /**
+   * Sends a request that is too large for the call stream as a unary gRPC call. `leftMs` is the timeout that the host
+   * gets, and `limitMs` is how long the attempt may make no progress.
+   */
   async #askUnary(question: Question, given: CallLimit, leftMs: number, limitMs: number): Promise<AnswerSent> {
     const limit = { ...given, timeoutMs: Math.min(limitMs, leftMs + GRACE_MS) };
     requestOf(question).timeoutMs = leftMs;
@@ -127,7 +142,10 @@ export class HostLink {
     return reply;
   }
 
-  /** A gRPC deadline cannot be extended. So it is the deadline of the whole call, and an attempt that moves is canceled. */
+  /**
+   * Makes one attempt of a repeatable call as a separate gRPC call. A gRPC deadline cannot be extended, so it is set to
+   * the deadline of the whole call. The attempt is canceled earlier if the call moves to another host.
+   */
   async #attempt<Reply>(limit: CallLimit, send: (limit: CallLimit) => Promise<Reply>): Promise<Reply> {
     const late = new AbortController();
     const abort = (): void => late.abort();
@@ -149,7 +167,10 @@ export class HostLink {
     }
   }
 
-  /** Calls `giveUp` when an attempt outside of the call stream must move or fail. Returns the function that stops this. */
+  /**
+   * Monitors an attempt that is not on the call stream, and calls `giveUp` when the call must move to another host or
+   * fail. Returns the function that stops the monitoring.
+   */
   #supervise({ timeoutMs: limitMs, parent }: CallLimit, isSent: boolean, giveUp: () => void): () => void {
     const { liveness, env } = this.connection;
     const startedMs = env.now();
@@ -163,12 +184,15 @@ export class HostLink {
       if (fate === "move" || fate === "fail") giveUp();
       else timer = env.timers.after(Math.min(POLL_MS, endMs - nowMs), check);
     };
-    // Only a caller that has other hosts can leave this one before the limit.
+    // Only a caller that can use other hosts needs a check before the time limit, to leave this host if it is silent.
     let timer = env.timers.after(this.connection.leavesSilent ? Math.min(limitMs, SILENCE_MS) : limitMs, check);
     return () => timer.cancel();
   }
 
-  /** Calls a method with many replies. Ends when `signal` aborts; leaving the loop cancels the call. */
+  /**
+   * Calls a server-streaming method, and yields its replies. Ends when `signal` aborts. Leaving the loop cancels the
+   * call.
+   */
   async *follow<Request, Reply>(
     method: Method<Request, unknown, never, Reply, true>,
     request: Request,
@@ -245,7 +269,7 @@ export class HostLink {
     this.connection.close();
   }
 
-  /** All calls of a burst wait for the same attempt to connect. */
+  /** Opens the call stream. Concurrent callers share one attempt to connect, and each waits until its own `limit`. */
   #openStream(limit: CallLimit): Promise<CallStream> {
     if (limit.signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {
@@ -304,7 +328,10 @@ export interface ClientCallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The key of `CallLimit.parent` in the options of an attempt. It is a symbol, so that applications cannot pass it. */
+/**
+ * The option under which an attempt passes the repeatable call to which it belongs (`CallLimit.parent`). The key is a
+ * symbol, so that applications cannot pass it.
+ */
 export const PARENT = Symbol("parent");
 
 export interface AttemptOptions extends ClientCallOptions {
@@ -316,7 +343,10 @@ export function attemptLimitOf(timeoutMs: number, options: AttemptOptions | unde
   return limitOf(timeoutMs, options?.signal, options?.[PARENT]);
 }
 
-/** Limits of a call that the server ends after `timeoutMs`. */
+/**
+ * Returns the time limits of a call that the host ends after `timeoutMs`. The client waits `GRACE_MS` longer, so that
+ * the host's error can arrive.
+ */
 export function limitOf(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
   const limitMs = timeoutMs + GRACE_MS;

@@ -1,8 +1,8 @@
 /**
- * Sorts the hosts that a ShardClient tries for a call: the leader's host first, the nearest one first, or randomly.
- * Hosts that were recently unreachable come last, because trying a dead machine takes seconds. So does a replica on
- * which a call has timed out, whose state machine may hang. Distances are measured in the background and never delay a
- * call.
+ * Sorts the hosts that a ShardClient tries for a call: the leader's host first, the nearest host first, or randomly.
+ * Hosts that were recently unreachable come last, because trying a dead machine takes seconds. A replica on which a
+ * call has timed out also comes last, because its state machine may hang. Round-trip times are measured in the
+ * background and never delay a call.
  */
 
 import type { Random } from "../../env/env.js";
@@ -11,14 +11,20 @@ import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
 import { SILENCE_MS, UNREACHABLE_MS } from "./timing.js";
 
-/** The replica that is tried first. The others follow if it does not answer. */
+/** Which replica a read tries first. The other replicas are tried if it does not answer. */
 export type ReadFrom = "leader" | "nearest" | "random";
 
-/** Age at which a measurement is repeated. It varies by ± 25 %, so that clients do not measure at the same time. */
+/**
+ * The interval between measurements of a host's round-trip time. It varies by ± 25 %, so that clients do not measure at
+ * the same time.
+ */
 const REFRESH_MS = 10_000;
 /** Weight of a new measurement in the moving average, so that one slow answer changes little. */
 const NEWEST = 0.3;
-/** How long a replica is tried last after a timeout. Finding out that it still hangs costs a caller seconds. */
+/**
+ * How long a replica is tried last after a call to it has timed out. The time is long, because finding out that the
+ * replica still hangs costs a caller seconds.
+ */
 const LATE_MS = 30_000;
 
 /** The part of HostClient that is needed here. */
@@ -28,7 +34,7 @@ interface Host {
 }
 
 interface Distance {
-  /** Moving average; undefined before the first answer. */
+  /** The moving average of the round-trip time, or undefined before the first answer. */
   readonly roundTripMs: number | undefined;
   /** Time of the next measurement. */
   readonly dueMs: number;
@@ -45,7 +51,7 @@ export class HostRanking {
     this.#env = env;
   }
 
-  /** Returns all of `hosts`, in the order in which to try them. The leader's must be the first of `hosts`. */
+  /** Returns all of `hosts`, in the order in which to try them. The leader's host must be the first of `hosts`. */
   of<H extends Host>(hosts: readonly H[], from: ReadFrom, shardId: ShardId = 0): readonly H[] {
     const wanted =
       from === "nearest" ? this.#byDistance(hosts) : from === "random" ? shuffled(hosts, this.#env.random) : hosts;
@@ -53,7 +59,7 @@ export class HostRanking {
     if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
     const nowMs = this.#env.now();
     for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
-    // A host that is gone permanently would otherwise make every later call sort its hosts.
+    // Delete expired entries. Otherwise a host that is gone permanently would make every later call sort its hosts.
     for (const [address, untilMs] of this.#avoidedUntilMs) if (untilMs <= nowMs) this.#avoidedUntilMs.delete(address);
     const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
     return [...wanted].sort((a, b) => rank(a) - rank(b));
@@ -83,7 +89,7 @@ export class HostRanking {
     if (late?.delete(address) === true && late.size === 0) this.#late.delete(shardId);
   }
 
-  /** Hosts without a measurement come last, in random order. */
+  /** Sorts the hosts by round-trip time. Hosts without a measurement come last, in random order. */
   #byDistance<H extends Host>(hosts: readonly H[]): H[] {
     for (const host of hosts) this.#refresh(host);
     const far = ({ address }: Host): number => this.#distances.get(address)?.roundTripMs ?? Number.MAX_VALUE;

@@ -1,12 +1,13 @@
 /**
  * Detects that a host is silent: its machine is gone, its process hangs, or the network drops packets. The connection
- * itself shows that only after 10 to 20 s, so a host that owes an answer and sends nothing is pinged. On a slow link the
- * ping waits behind large messages, so traffic also counts as a sign of life.
+ * itself shows that only after 10 to 20 s, so the client pings a host that sends nothing while an answer is expected.
+ * On a slow link the ping waits behind large messages, so traffic also counts as a sign of life.
  *
  * A host that misses a ping while its kernel still accepts connections is blocked. This file only observes, and fate.ts
  * decides what happens to the calls.
  *
- * Invariant: a pause of this process makes no host silent. That is why ticks are counted, and not time.
+ * Invariant: a pause of the client's process never makes a host count as silent. That is why silence is measured in
+ * timer ticks, and not in elapsed time.
  */
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
@@ -23,13 +24,13 @@ export interface Dependant {
   onSilent(): void;
 }
 
-/** None of these functions rejects. */
+/** The functions with which `Liveness` probes a host and reports its silence. None of them rejects. */
 interface Probes {
   /** Resolves to true if the host has answered. */
   readonly ping: () => Promise<boolean>;
-  /** See `HostChannel.watchTraffic`. */
+  /** True if data was transferred since the previous call; see `HostChannel.watchTraffic`. */
   readonly hadTraffic: () => boolean;
-  /** Set if the caller can use other hosts. */
+  /** Called when the host becomes silent. It is set only if the caller can use other hosts. */
   readonly onSilent?: (() => void) | undefined;
   readonly acceptsConnection?: (() => Promise<boolean>) | undefined;
 }
@@ -47,7 +48,9 @@ export class Liveness {
   #quietTicks = 0;
   #trafficMs = NEVER;
   #isSilent = false;
-  /** Counts the times that the host was heard, to recognize an outdated probe. */
+  /**
+   * Counts the signs of life from the host. If it changes while a probe is in flight, the probe's result is outdated.
+   */
   #heard = 0;
   #isBlocked = false;
   #tickedMs = 0;
@@ -66,7 +69,8 @@ export class Liveness {
   }
 
   /**
-   * True until the host is heard again. Only this call pings a silent host, so a host that nobody needs costs nothing.
+   * True from when the host is found silent until it responds again. Only calls of this method ping a silent host, so a
+   * host that nobody needs costs nothing.
    */
   isSilent(): boolean {
     if (this.#isSilent && this.#env.now() - this.#pingedMs >= POLL_MS) this.#startPing();
@@ -100,7 +104,7 @@ export class Liveness {
     };
   }
 
-  /** Call it for every message of the host. */
+  /** Records a sign of life. Call it for every message from the host. */
   onHeard(): void {
     this.#heard = (this.#heard + 1) | 0;
     this.#isBlocked = false;
@@ -108,7 +112,7 @@ export class Liveness {
     this.#isSilent = false;
   }
 
-  /** Returns the function that removes the dependant. */
+  /** Monitors the host on behalf of the dependant. Returns the function that removes the dependant. */
   add(dependant: Dependant): () => void {
     this.#dependants.add(dependant);
     this.#startTicks();
@@ -134,7 +138,7 @@ export class Liveness {
 
   #startTicks(): void {
     if (this.#timer !== undefined) return;
-    // Traffic from before the first tick may be arbitrarily old.
+    // Reset the traffic detector, because traffic from before the first tick may be arbitrarily old.
     this.#hadTraffic();
     this.#tickedMs = this.#env.now();
     this.#timer = this.#env.timers.every(TICK_MS, () => this.#tick());

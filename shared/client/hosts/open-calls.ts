@@ -1,4 +1,7 @@
-/** The calls of a call stream until they are answered: single ones, and blocks of calls of objects. */
+/**
+ * The calls on a call stream (call-stream.ts) that are not answered yet: single calls, and blocks, which are batches of
+ * object calls for one shard.
+ */
 
 import { defined } from "../../assert.js";
 import type { ClientEnv } from "../../env/plain-env.js";
@@ -14,31 +17,39 @@ import { GATHER_MAX_MS } from "./gathering.js";
 
 /** The longest timeout that a repeatable call gives a host. It bounds how long a stuck replica keeps an abandoned attempt. */
 const HOST_TIMEOUT_MAX_MS = 600_000;
-/** The share of its timeout that a call gives up in order to join a block. */
+/**
+ * All calls in a block (a batch of object calls) get the earliest of their deadlines. A call may lose this fraction of
+ * its timeout in order to join a block.
+ */
 const BLOCK_SHARE = 0.02;
 
-/** The request of a call. The stream reduces its timeout by the time that it waits in the client. */
+/**
+ * The request message of a call, without its id. The call stream subtracts the time that the call has waited in the
+ * client from the timeout in the request.
+ */
 export type Question = Omit<CallSent, "id">;
 
 export interface CallLimit {
   readonly timeoutMs: number;
-  /** The time that the host gets, if that is less. */
+  /** The timeout that is sent to the host, if it is shorter than the client's `timeoutMs`. */
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
   /**
-   * Set for an attempt that is safe to repeat. The timeouts above then limit only the time without progress, and the host
-   * gets all the time that the call has left.
+   * The call to which this attempt belongs. It is set only if the call is safe to repeat. The timeouts above then limit
+   * only the time without progress, and the host gets all the time that the whole call has left.
    */
   readonly parent?: RepeatableCall | undefined;
 }
 
-/** The call to which an attempt belongs. */
+/** A call that is safe to repeat on another host, as one of its attempts sees it. */
 export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilMs"> {
   /** The time that the call had left when the current attempt began. */
   readonly remainingMs: number;
-  /** See `QueuedCall.isRetry`. */
+  /** True if an earlier attempt of the call has failed; see `QueuedCall.isRetry`. */
   readonly isRetry?: boolean;
-  /** The current attempt stays on a host that it may have blocked. */
+  /**
+   * Reports that the current attempt keeps waiting on an unresponsive host, which the attempt itself may have blocked.
+   */
   onHeld(): void;
   /** The current attempt was sent, and is given up without an answer. */
   onAbandoned(): void;
@@ -46,9 +57,12 @@ export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilM
   onLateAnswer(answer: unknown): void;
 }
 
-/** Receives the result of a call, like the functions of a promise. Using an existing object saves that promise. */
+/**
+ * Receives the result of a call, like the `resolve` and `reject` functions of a promise. A caller that implements this
+ * interface saves the allocation of a promise.
+ */
 export interface Settler<T> {
-  /** See `CallLimit.parent`. */
+  /** The repeatable call to which the attempt belongs; see `CallLimit.parent`. */
   readonly parent?: RepeatableCall;
   resolve(value: T): void;
   reject(error: unknown): void;
@@ -72,8 +86,9 @@ export interface ObjectReply extends ObjectAnswer {
 }
 
 /**
- * A class, not a literal: when many calls wait, V8 would allocate all objects of that literal in the old generation,
- * even for rejected calls.
+ * The state of one call on a call stream, from when it is queued until it is answered. This is a class and not an
+ * object literal: when many calls wait, V8 would allocate all objects of that literal in the old generation, even for
+ * rejected calls.
  */
 export class OpenCall<Content = unknown, Result = never> implements QueuedCall, AttemptState {
   readonly shardId: ShardId;
@@ -85,17 +100,17 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   /** Set when the call joins the queue. */
   askedMs = Number.NaN;
   startedMs = Number.NaN;
-  /** When its message was written; set only for a single call. */
+  /** When the call was written to the stream. It is not set for a call in a block, because the block has the time. */
   sentMs = 0;
   timeoutMs = 0;
   /** The time limit of the attempt. */
   attemptMs: number;
   /** `attemptMs`, and some time for the host's answer to arrive. */
   readonly #withGraceMs: number;
-  /** Until when the call is known to have waited for its turn on the host. */
+  /** The latest time at which the call is known to have been advancing in the host's queue. */
   progressMs = NEVER;
   readonly parent: RepeatableCall | undefined;
-  /** Set for a single call. */
+  /** How the call is sent and its answer is converted. Undefined for a call in a block. */
   transport: SingleTransport | undefined;
   /** Removes the listener from the caller's signal. */
   release: (() => void) | undefined;
@@ -105,7 +120,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   isAbandoned = false;
   /** The host's answer that the call had no effect, if it came after the client had given up. */
   lateRejection: OpError | undefined = undefined;
-  /** The host only passes the call to another host. */
+  /** True if the host only forwards the call to another host. */
   isForwarded = false;
   ahead = 0;
   /** Data of a large answer that arrives in parts. */
@@ -133,8 +148,9 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   }
 
   /**
-   * True if the host gets more time than the attempt has, because it must judge its backlog by the caller's timeout. A
-   * forwarder gets the attempt's limit, because only the forwarder can see that the other host is silent.
+   * True if the host is sent a longer timeout than the attempt's limit. The host needs the caller's whole timeout to
+   * decide whether its backlog is too long for the call. A host that forwards the call gets only the attempt's limit,
+   * because only that host can see that the target host is silent.
    */
   get #outlastsAttempt(): boolean {
     return this.attemptMs < this.timeoutMs && !this.isForwarded;
@@ -154,7 +170,10 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
     return this.parent?.holdUntilMs ?? Number.POSITIVE_INFINITY;
   }
 
-  /** The wait in the queue counts against the timeout of the call, but not against the limit of one attempt. */
+  /**
+   * The deadline that the host gets. The wait in the client's queue counts against the timeout of the whole call, but
+   * not against the limit of one attempt.
+   */
   get hostEndMs(): number {
     const hostMs = this.#outlastsAttempt ? Math.max(this.attemptMs, HOST_TIMEOUT_MAX_MS) : this.attemptMs;
     return Math.min(this.startedMs + hostMs, this.askedMs + this.timeoutMs);
@@ -162,7 +181,8 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
 
   onQueued(env: Pick<ClientEnv, "now">): void {
     const { parent } = this;
-    // The parent has just read the clock, which is a noticeable part of the cost of a call.
+    // Derive the current time from the parent call, which has just read the clock. Reading the clock is a noticeable
+    // part of the cost of a call.
     this.askedMs =
       parent !== undefined && Number.isFinite(parent.endMs) ? parent.endMs - parent.remainingMs : env.now();
     this.startedMs = this.askedMs;
@@ -198,7 +218,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   }
 }
 
-/** On the wire, a timeout of 0 means the default. */
+/** Returns the time until `endMs`, but at least 1 ms, because on the wire a timeout of 0 means the default timeout. */
 function wireTimeoutOf(endMs: number, nowMs: number): number {
   return Math.max(1, Math.round(endMs - nowMs));
 }
@@ -245,10 +265,13 @@ export function singleToWire(call: SingleCall, id: number, nowMs: number): CallS
   return sent;
 }
 
-/** Calls of objects for one shard that have one id on the stream (shared/objects/call-block.ts). */
+/**
+ * A batch of object calls for one shard, which share one request id on the call stream. The format is in
+ * shared/objects/call-block.ts.
+ */
 export class CallBlock {
   readonly shardId: ShardId;
-  /** By position. An answered call leaves a gap. */
+  /** The calls, indexed by their position in the block. An answered call is replaced by undefined. */
   readonly calls: (PackedCall | undefined)[] = [];
   /** When the block was sent. */
   sentMs = 0;
@@ -269,7 +292,10 @@ export class CallBlock {
     return this.#open === 0;
   }
 
-  /** Returns false if the call needs a block of its own. */
+  /**
+   * Adds the call to the block. Returns false if the block is sent or full, or if the call's deadline or header does
+   * not match, so that the call needs a new block.
+   */
   add(call: PackedCall): boolean {
     if (this.#packing === undefined || this.calls.length === LIMITS.blockCallsMax) return false;
     const { first, packer } = this.#packing;
@@ -286,7 +312,7 @@ export class CallBlock {
     return true;
   }
 
-  /** The block takes no more calls after this. */
+  /** Encodes the block for sending. No more calls can be added afterwards. */
   toWire(id: number, nowMs: number): CallSent {
     const { first, packer } = defined(this.#packing, "a block is sent once");
     this.#packing = undefined;
@@ -305,7 +331,9 @@ export class CallBlock {
     return { id, objectBlock };
   }
 
-  /** Removes the call that the host has answered. Undefined if there is no open one at this position. */
+  /**
+   * Removes and returns the call that the host has answered. Undefined if there is no unanswered call at this position.
+   */
   take(position: number): PackedCall | undefined {
     const call = this.calls[position];
     if (call === undefined) return undefined;
@@ -315,7 +343,7 @@ export class CallBlock {
   }
 }
 
-/** The call of an object as a message of its own. */
+/** Builds the request for an object call that is sent individually, and not in a block. */
 export function objectCallOf(call: ObjectCall, limit: CallLimit): NonNullable<Question["objectCall"]> {
   const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = call;
   const isFromServer = call.isFromServer ?? null;
@@ -339,14 +367,17 @@ export function replyOf(
   return refusal === "" ? reply : { refusal, ...reply };
 }
 
-/** The reply to a call of an object that has come in a message of its own. */
+/** Decodes the reply to an object call that was answered individually, and not in a block. */
 export function objectReplyOf({ objectCall: reply }: AnswerSent): ObjectReply {
   return replyOf(ownBytes(reply?.value), reply?.refusal ?? "", reply?.index ?? 0, leaderOf(reply ?? {}));
 }
 
 const NOTHING = Buffer.alloc(0);
 
-/** Returns a copy. `bytes` may be part of a message with many answers, and would keep all of it in memory. */
+/**
+ * Returns a copy of `bytes`. The original may be a view into a message with many answers, and would keep that whole
+ * message in memory.
+ */
 export function ownBytes(bytes: Uint8Array | null | undefined): Buffer {
   if (!bytes?.length) return NOTHING;
   const copy = Buffer.allocUnsafe(bytes.length);

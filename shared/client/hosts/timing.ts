@@ -5,23 +5,33 @@ export const DEFAULT_TIMEOUT_MS = 10_000;
 /** How often open calls are checked. This is the resolution of every timeout. */
 export const POLL_MS = 50;
 /**
- * The time that a prompt answer may take. The client waits this much longer than the host, so that the host's more
- * specific error arrives first. A call with less time left is not worth sending, and its timeout says nothing about a host.
+ * A short allowance for an answer to arrive. The client waits this much longer than the host, so that the host's more
+ * specific error arrives first. A call with less time left is not worth sending, and its timeout says nothing about the
+ * health of a host.
  */
 export const GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
 export const RESPONSE_MS = 1_000;
-/** A host that owes an answer and sends nothing for this long is silent. It also limits an attempt that can be repeated. */
+/**
+ * A host counts as silent if it sends nothing for this long while an answer is expected. This is also how long an
+ * attempt of a repeatable call may make no progress.
+ */
 export const SILENCE_MS = 2_000;
-/** The timeout of connecting, and of a ping. A machine that is down does not refuse connections: it does not respond. */
+/**
+ * The timeout for connecting and for a ping. It is needed because a machine that is down does not refuse connections:
+ * it does not respond at all.
+ */
 export const CONNECT_MS = 3_000;
-/** The longest time before a host that was unreachable gets another chance. */
+/** The longest time before a host that was unreachable is tried again. */
 export const UNREACHABLE_MS = 5_000;
 
 const RETRY_MS = 20;
 const RETRY_MAX_MS = 500;
 
-/** The pause after a round in which no host could serve a request. It doubles with each earlier round. */
+/**
+ * Returns the pause before the hosts are tried again, after none of them could serve a request. `earlierRounds` is the
+ * number of earlier failed passes over the hosts, and each of them doubles the pause.
+ */
 export function retryPauseMs(earlierRounds: number, maxMs: number = RETRY_MAX_MS): number {
   return backoffMs(RETRY_MS, maxMs, earlierRounds);
 }

@@ -12,7 +12,7 @@ import { isOpError, OpError } from "../../errors.js";
 import { callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
 
 const PAUSE_MS = 200;
-/** Time limit for connecting to a master. The last one in the list gets more time. */
+/** The time limit for connecting to a master. The last master in the list gets `LAST_CONNECT_MS` instead. */
 const CONNECT_MS = 1_000;
 const LAST_CONNECT_MS = 3_000;
 
@@ -42,7 +42,10 @@ export class MasterCalls {
     );
   }
 
-  /** Calls a method with many replies. Until the first one it is retried like any call, for `timeoutMs`. */
+  /**
+   * Calls a server-streaming method. Until the first reply arrives, the call is retried like any other, for
+   * `timeoutMs`.
+   */
   async *stream<Sent, ReplyGot>(
     method: Method<Sent, unknown, never, ReplyGot, true>,
     request: Sent,
@@ -100,11 +103,14 @@ function signalOf({ signal }: MasterCallOptions): { readonly signal?: AbortSigna
   return signal === undefined ? {} : { signal };
 }
 
-/** Errors of the masters in one round. */
+/** Collects the errors from one pass over all masters, and chooses the error to report. */
 class Failures {
   readonly #addresses: readonly string[];
   busy: OpError | undefined;
-  /** Kept separately: a master with a wrong `tlsCa` refuses callers that the other masters accept. */
+  /**
+   * A permission error does not end the pass: a master with a wrong `tlsCa` refuses callers that the other masters
+   * accept.
+   */
   #denied: OpError | undefined;
   #unreachable: OpError | undefined;
 
@@ -121,7 +127,7 @@ class Failures {
     );
   }
 
-  /** Records an error. Throws it if the other masters would return the same one. */
+  /** Records the error of one master. Throws the error if the other masters would return it too. */
   add(address: string, error: unknown): void {
     if (!isOpError(error)) throw error;
     if (error.code === "DL_ERR_UNREACHABLE") this.#unreachable ??= this.#noMaster(address, error);

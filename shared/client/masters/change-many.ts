@@ -1,7 +1,7 @@
 /**
  * Changes the desired state of many shards. All changes are checked first, and none is made if one would be refused.
- * Each change names the revision that was listed, so a concurrent change by somebody else is never reverted. After an
- * error, repeating the call makes the remaining changes.
+ * Each change carries the revision that the shard had when it was listed, so a concurrent change by somebody else is
+ * never reverted. After an error, repeating the call makes the remaining changes.
  */
 import type { drumline } from "#gen/drumline.js";
 import { OpError } from "../../errors.js";
@@ -29,7 +29,10 @@ export interface ChangedShard {
 
 const AT_ONCE = 8;
 
-/** `shardId` and `revision` of the request are ignored. Throws DL_ERR_SHARD_NOT_FOUND if no shard matches. */
+/**
+ * Applies `request` to every selected shard, ignoring its `shardId` and `revision`. Throws DL_ERR_SHARD_NOT_FOUND if no
+ * shard matches.
+ */
 export async function changeShards(
   ask: Ask,
   selection: ShardSelection,

@@ -1,4 +1,4 @@
-/** `MasterClient.backups`: backups as operations, and the calls that restore a keyspace from a backup. */
+/** Implements `MasterClient.backups`: the calls that start and monitor backups, and that restore from a backup. */
 
 import { isOpError, OpError } from "../../errors.js";
 import { pick } from "../../pick.js";
@@ -11,26 +11,29 @@ import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
 /** A backup that the leading master has begun. The fields of `Backup` are empty while it runs. */
 export interface BackupProgress extends Backup {
-  /** The time of its start, such as 2026-11-28T03-00-00-000Z. "" from masters before version 0.3. */
+  /** The start time of the backup, such as 2026-11-28T03-00-00-000Z. Masters before version 0.3 return "". */
   readonly id: string;
   readonly running: boolean;
-  /** Number of shards that are saved or have failed, and of all shards. */
+  /** `done` is the number of shards that are saved or have failed, and `total` is the number of all shards. */
   readonly done: number;
   readonly total: number;
 }
 
-/** One backup of a list. */
+/** A backup as `BackupCalls.list` returns it. */
 export interface ListedBackup {
   readonly id: string;
-  /** "" for a download. */
+  /** The directory of the backup, or "" if the backup was downloaded to a client. */
   readonly directory: string;
   /** "running", "complete", "downloaded", "failed" (it lacks shards, or they do not fit together) or "interrupted". */
   readonly state: string;
   readonly mastersOnly: boolean;
-  /** Number of shards that the backup has, and should have (0 if unknown). Shard 0 counts. */
+  /**
+   * `saved` is the number of shards in the backup, and `shards` is the expected number (0 if unknown). Both include
+   * shard 0.
+   */
   readonly saved: number;
   readonly shards: number;
-  /** Replica id of a master that has it, if others do not. */
+  /** The replica id of a master that has the backup. It is set only if other masters do not have it. */
   readonly masterId?: number;
 }
 
@@ -45,7 +48,7 @@ export interface CopyOrder {
   readonly placement: readonly string[];
   readonly region: string;
   readonly shards: number;
-  /** The first slot of each shard, unless the ranges are equal. */
+  /** The first slot of each shard's range of slots. Omitted if all ranges have the same size. */
   readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
 }
@@ -91,7 +94,10 @@ export class BackupCalls {
     return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
   }
 
-  /** Rejects with DL_ERR_OPERATION_NOT_FOUND if another master leads by now, or with the error that ended the backup. */
+  /**
+   * Returns the progress of a backup. Rejects with DL_ERR_OPERATION_NOT_FOUND if another master has become the leader
+   * since the backup began, or with the error that ended the backup.
+   */
   async get(id: string, options?: ClientCallOptions): Promise<BackupProgress> {
     return progressOf(await this.#link.ask(options)(MASTER_SERVICE.getBackup, { id }));
   }
@@ -160,13 +166,19 @@ export class BackupCalls {
     return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, { mastersOnly }, this.#link.timeoutMs);
   }
 
-  /** A piece of a file on a master: empty at its end, undefined if there is no such file. @internal */
+  /**
+   * Reads a chunk of a backup file on a master. The chunk is empty at the end of the file, and undefined if there is no
+   * such file. @internal
+   */
   async read(path: string, offset: number): Promise<Uint8Array | undefined> {
     const { found, data } = await this.#link.ask(undefined)(MASTER_SERVICE.readBackup, { path, offset });
     return found ? data : undefined;
   }
 
-  /** Begins or continues the restore of a keyspace, and with `finish` ends it if it is complete. @internal */
+  /**
+   * Begins or continues the restore of a keyspace. With `finish`, it also ends the restore if that is complete.
+   * @internal
+   */
   async restoreCopy(
     order: CopyOrder,
     options: OrderOptions & { readonly finish?: boolean },

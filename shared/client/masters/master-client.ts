@@ -99,7 +99,7 @@ const DEFAULT_HOLD_MS = 600_000;
 export class MasterClient {
   /** Variants of the calls below that resolve to the masters' whole answer. */
   readonly detailed: DetailedMasterCalls;
-  /** Backups as operations, and keyspaces that are restored from them. */
+  /** The calls that start, monitor and list backups, and that resume keyspaces which were restored from a backup. */
   readonly backups: BackupCalls;
   readonly #link: MasterLink;
 
@@ -135,8 +135,8 @@ export class MasterClient {
   }
 
   /**
-   * Returns what the masters do and do not do about the shards, with the reasons. With `dryRun` they calculate a new
-   * plan, as if the scheduler were not paused. Changes nothing.
+   * Returns which actions the masters take on the shards and which they do not take, with the reasons. With `dryRun`
+   * they calculate a new plan, as if the scheduler were not paused. Changes nothing.
    */
   async plan(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
@@ -181,8 +181,8 @@ export class MasterClient {
   }
 
   /**
-   * Changes the defaults of new shards; existing shards stay as they are, and so do defaults that are absent. Resolves
-   * to all defaults.
+   * Changes the defaults of new shards, and resolves to all defaults. Existing shards are not changed, and omitted
+   * defaults keep their values.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
     checkChangeOptions(this.#link.check, defaults, NAMES.members);
@@ -314,7 +314,8 @@ export class MasterClient {
     return await this.#link.until(options, async () => {
       const now = await ask(MASTER_SERVICE.scrub, { progressOnly: true });
       const { total, checked, equal } = now;
-      // Otherwise another run has started, or another master leads, so the result of this run is lost.
+      // A different start time means that another scrub has started or another master leads. The result of this scrub
+      // is then lost.
       const isOurs = now.startedAtMs === startedAtMs;
       if (now.running && isOurs) {
         await options?.onProgress?.({ checked, total });
@@ -386,8 +387,8 @@ export class MasterClient {
   }
 
   /**
-   * Creates a keyspace. Its shards start within seconds; `waitForKeyspace` waits for them. A repeated call changes
-   * nothing; one with other options rejects with DL_ERR_KEYSPACE_EXISTS.
+   * Creates a keyspace. Its shards start within seconds; `waitForKeyspace` waits for them. Repeating the call changes
+   * nothing. A call with the same name and other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
     checkChangeOptions(this.#link.check, options, NAMES.createKeyspace);
@@ -436,9 +437,9 @@ export class MasterClient {
   }
 
   /**
-   * Divides the objects of a shard between two new shards. Its calls wait meanwhile. `waitForOperation` waits for the
-   * result. A repeated call names the same operation. Rejects with DL_ERR_UNSAFE if the pause would be long, and with
-   * DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
+   * Splits a shard: divides its objects between two new shards. Calls to these objects wait during the split.
+   * `waitForOperation` waits for the result. Repeating the call returns the same operation. Rejects with DL_ERR_UNSAFE
+   * if the pause would be long, and with DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
     const ask = this.#link.change(options, NAMES.splitShard);
@@ -451,8 +452,9 @@ export class MasterClient {
   }
 
   /**
-   * Resolves when the keyspace has the shards that it should have, and no split is in progress. After `timeoutMs`
-   * (default 60,000) rejects with DL_ERR_TIMEOUT, which says what the masters wait for. They continue.
+   * Resolves when the keyspace has its desired number of shards, and no split is in progress. After `timeoutMs`
+   * (default 60,000) rejects with DL_ERR_TIMEOUT, which says what the masters wait for. The masters continue splitting
+   * after the timeout.
    */
   async waitForSplits(name: string, options?: WaitOptions<ManagedKeyspace>): Promise<ManagedKeyspace> {
     checkQuery(this.#link.check, options, NAMES.wait);
@@ -492,7 +494,7 @@ export class MasterClient {
     return await this.#setHosts(hosts, { wanted: "draining" }, options);
   }
 
-  /** Resolves when these hosts have no members. Rejects with DL_ERR_ABORTED if the drain is ended. */
+  /** Resolves when these hosts have no members of any shard. Rejects with DL_ERR_ABORTED if the drain is canceled. */
   async waitForDrain(hosts: readonly string[], options?: WaitOptions<DrainProgress>): Promise<void> {
     checkQuery(this.#link.check, options, NAMES.wait);
     const hostIds = await this.hostIds(hosts, pollOf(options));
@@ -537,7 +539,10 @@ export class MasterClient {
     await ask(MASTER_SERVICE.acknowledgeLoss, request);
   }
 
-  /** Adds a master by its Raft address. Then start it there on an empty directory; it votes when it has caught up. */
+  /**
+   * Adds a master by its Raft address. Afterwards, start the master at that address with an empty data directory. It
+   * becomes a voter when it has caught up.
+   */
   async addMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
     return await this.#changeMasters("add", raftAddress, options);
   }
@@ -568,21 +573,23 @@ export class MasterClient {
     await this.#link.change(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: false, ...auditOf(options) });
   }
 
-  /** Returns the limits on the concurrent work of the masters. */
+  /** Returns the limits on how many repairs, moves and requests the masters run concurrently. */
   async limits(options?: ClientCallOptions): Promise<WorkLimits> {
     return await this.setLimits({}, options);
   }
 
   /**
-   * Changes the limits on the concurrent work of the masters, for example to slow repairs down at peak hours. The
-   * change applies immediately. Limits that are omitted stay as they are. Resolves to all limits.
+   * Changes the limits on how many repairs, moves and requests the masters run concurrently, for example to slow
+   * repairs down at peak hours. The change applies immediately. Omitted limits keep their values. Resolves to all
+   * limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
     const ask = this.#link.change(options, NAMES.setting);
     checkChangeOptions(this.#link.check, limits, NAMES.limits);
     let request = { limits, reset: options?.reset === true, ...auditAndDryRunOf(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
-      // In the protocol, 0 means "unchanged". So only a reset that names all other limits can remove the rate alone.
+      // In the protocol, 0 means "unchanged". So the only way to remove the rate limit is to reset all limits, and to
+      // send the current values of the other limits in the same request.
       const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
       request = { ...request, limits: { ...workLimitsOf(others), snapshotBytesPerSecond: 0 }, reset: true };
     }
@@ -612,8 +619,8 @@ export class MasterClient {
   }
 
   /**
-   * Cancels an operation, and holds its shard for `holdMs` (default ten minutes), so that the masters do not start it
-   * again immediately. `canceled` is false if it had already ended.
+   * Cancels an operation, and puts its shard on hold for `holdMs` (default ten minutes), so that the masters do not
+   * start the operation again immediately. `canceled` is false if the operation had already ended.
    */
   async cancelOperation(
     operationId: number,
@@ -670,7 +677,7 @@ function workLimitsOf(wire: { readonly [Name in keyof WorkLimits]?: number | nul
   };
 }
 
-/** The fields of a change that are given. */
+/** Converts the options to an update request, whose `fields` lists the settings that the caller has given. */
 function changeOf(options: ChangeShardOptions) {
   const { name, voters, nonVoters: nonVotings, witnesses, place } = options;
   const placement = place === undefined ? undefined : [...place];

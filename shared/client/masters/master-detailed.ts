@@ -1,4 +1,7 @@
-/** `MasterClient.detailed`. The methods of MasterClient with the same names call these, and return a part. */
+/**
+ * Implements `MasterClient.detailed`. The methods of MasterClient with the same names call these methods, and return
+ * only a part of their results.
+ */
 
 import { invalid } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
@@ -38,7 +41,7 @@ import type {
 /** A result with the description of what will happen. */
 export type Planned<Result> = Readonly<Result & { plan: readonly string[] }>;
 
-/** Each method does the same as that of MasterClient, and resolves to the masters' whole answer. */
+/** Each method does the same as the MasterClient method of that name, but resolves to the masters' whole answer. */
 export class DetailedMasterCalls {
   readonly #link: MasterLink;
 
@@ -47,7 +50,10 @@ export class DetailedMasterCalls {
     this.#link = link;
   }
 
-  /** Also has the spare masters, the feature level and the state of the scrub. */
+  /**
+   * Like `MasterClient.status`, with further details such as the spare masters, the feature level and the state of the
+   * scrub.
+   */
   async status(options?: ClientCallOptions): Promise<DetailedStatus> {
     const s = await this.#link.ask(options)(MASTER_SERVICE.status, {});
     return {
@@ -60,7 +66,7 @@ export class DetailedMasterCalls {
       stalledReplicas: s.stalledReplicas,
       heapNotes: s.heapNotes,
       ...pick(s, "diskNotes", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
-      // Masters before 0.6 say so only by their mode.
+      // Masters before version 0.6 do not send `shardsUnknown`, so it is derived from their mode.
       shardsUnknown: s.shardsUnknown || s.mode === "following",
       networkNotes: s.networkNotes,
       overloadNotes: s.overloadNotes,
@@ -75,13 +81,13 @@ export class DetailedMasterCalls {
     };
   }
 
-  /** `revision` is that of the masters' state. */
+  /** Returns all hosts, and the revision of the masters' state. */
   async hosts(options?: ClientCallOptions): Promise<Readonly<{ hosts: readonly ManagedHost[]; revision: number }>> {
     const { hosts, revision } = await this.#link.ask(options)(MASTER_SERVICE.listHosts, {});
     return { hosts: hosts.map(hostFromWire), revision };
   }
 
-  /** `revision` is that of the masters' state when the last shards were read. */
+  /** Returns the shards, and the revision that the masters' state had when the last page of shards was read. */
   async shards(
     options?: ClientCallOptions & { readonly unhealthy?: boolean; readonly host?: string },
   ): Promise<Readonly<{ shards: readonly ManagedShard[]; revision: number }>> {
@@ -97,7 +103,10 @@ export class DetailedMasterCalls {
     }
   }
 
-  /** `created` is false if the key was used before. A dry run describes the placement. */
+  /**
+   * Creates shards. `created` is false if the idempotency key was used before. A dry run describes where the replicas
+   * would be placed.
+   */
   async createShards(
     count: number,
     options: CreateShardOptions & Pick<OrderOptions, "dryRun">,
@@ -110,7 +119,7 @@ export class DetailedMasterCalls {
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
   }
 
-  /** `deleted` is false in a dry run. */
+  /** Deletes a shard. `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
     const ask = this.#link.change(options, NAMES.order);
     const shardId = await idOfShard(ask, shard);
@@ -118,7 +127,7 @@ export class DetailedMasterCalls {
     return { shardId, deleted, plan };
   }
 
-  /** `replicaId` is the replica that leaves. */
+  /** Moves a replica to another host. `replicaId` in the result is the old replica, which is removed. */
   async moveReplica(
     shard: ShardRef,
     options: MoveReplicaOptions,
@@ -130,7 +139,7 @@ export class DetailedMasterCalls {
     return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
   }
 
-  /** `leads` is false only in a dry run. */
+  /** Transfers the leadership of a shard to the voter on `host`. `leads` is false only in a dry run. */
   async moveLeader(
     shard: ShardRef,
     host: string,
@@ -155,7 +164,10 @@ export class DetailedMasterCalls {
     });
   }
 
-  /** `index` and `exportedAtMs` are those of a shard's export. Later writes are lost. */
+  /**
+   * Restores shards from a backup. `index` and `exportedAtMs` say at which log index and time each shard was exported.
+   * Later writes are lost.
+   */
   async restoreShards(
     options: RestoreShardsOptions,
   ): Promise<RescuePlan<Readonly<{ index: number; exportedAtMs: number }>>> {
@@ -173,7 +185,7 @@ export class DetailedMasterCalls {
     };
   }
 
-  /** `created` is false if the keyspace existed. In a dry run `keyspace` is empty. */
+  /** Creates a keyspace. `created` is false if the keyspace already existed. In a dry run, `keyspace` is empty. */
   async createKeyspace(
     name: string,
     options: CreateKeyspaceOptions & Pick<OrderOptions, "dryRun">,
@@ -190,7 +202,7 @@ export class DetailedMasterCalls {
     return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };
   }
 
-  /** `deleted` is false in a dry run. */
+  /** Deletes a keyspace. `deleted` is false in a dry run. */
   async deleteKeyspace(
     name: string,
     options?: OrderOptions & { readonly deleteShards?: boolean },

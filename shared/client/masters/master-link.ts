@@ -25,7 +25,10 @@ export class MasterLink {
     this.timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
-  /** Throws DL_ERR_INVALID_ARGUMENT if the request would not do what its options say. */
+  /**
+   * Like `ask`, for a request that changes something. It checks the options more strictly, and throws
+   * DL_ERR_INVALID_ARGUMENT if the request would not do what they say.
+   */
   change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
     checkChangeOptions(this.check, options, names);
     return this.ask(options, names);
@@ -38,8 +41,8 @@ export class MasterLink {
   }
 
   /**
-   * Polls until `poll` is done. The masters may have no leader in the meantime. The default timeout starts again whenever
-   * `progress` grows. A timeout that the caller has set limits the whole wait.
+   * Calls `poll` repeatedly until it returns `done`. The masters may have no leader in the meantime. The default
+   * timeout restarts whenever `progress` grows. A timeout that the caller has set limits the whole wait.
    */
   async until<T>(
     options: WaitOptions<never> | undefined,
@@ -64,16 +67,16 @@ export class MasterLink {
   }
 }
 
-/** The options for one poll of a wait. */
+/** Derives the options of a single poll request from the options of a call that waits by polling. */
 export function pollOf(options: WaitOptions<never> | undefined): ClientCallOptions {
   const { timeoutMs, signal, failFast } = options ?? {};
   return { ...(timeoutMs === undefined || failFast === true ? {} : { timeoutMs }), ...(signal && { signal }) };
 }
 
-/** Errors that end when a master is available again. */
+/** The error codes which only mean that no master is available at the moment. */
 const SILENT: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
 
-/** Returns undefined while no master answers. */
+/** Returns the result of `poll`, or undefined if it fails because no master is available. */
 export async function unlessSilent<T>(poll: () => Promise<T>): Promise<T | undefined> {
   try {
     return await poll();
@@ -89,7 +92,7 @@ export async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
   throw invalid(`shard is ${shard}, expected an id or a name`);
 }
 
-/** Rejects an empty list, which the masters would read as "all shards". */
+/** Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". */
 export async function idsOfShards(ask: Ask, shards: readonly ShardRef[] | undefined, all: string): Promise<ShardId[]> {
   if (shards?.length === 0) throw invalid(`shards is empty: name at least one shard, or leave it out to ${all}`);
   return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));

@@ -79,7 +79,7 @@ const SWITCHES: ReadonlySet<string> = new Set([
   "failFast",
 ]);
 
-/** The lowest value of each count. Where it is 1, the protocol would read 0 as "not given". */
+/** The minimum of each numeric option. It is 1 for the options whose value 0 the protocol would read as "not given". */
 const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
@@ -93,7 +93,7 @@ export function checkQuery(check: OptionCheck, options: object | undefined, name
   }
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Checks the options of a request that changes something. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkChangeOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
@@ -113,7 +113,10 @@ export function checkChangeOptions(check: OptionCheck, options: object | undefin
   checkQuery(check, options, names);
 }
 
-/** Accepts a string of digits too, as it comes from an environment variable. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Throws DL_ERR_INVALID_ARGUMENT if `value` is given and is not an integer of at least `least`. A string of digits is
+ * accepted too, because the value may come from an environment variable.
+ */
 export function checkCount(name: string, value: unknown, least: number): void {
   const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
   if (value === undefined || value === null || (isSafeUint(number) && number >= least)) return;
@@ -122,7 +125,10 @@ export function checkCount(name: string, value: unknown, least: number): void {
   );
 }
 
-/** A misspelled field would select more shards than were meant. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Checks a selection of shards, because a misspelled field would select more shards than were meant. Throws
+ * DL_ERR_INVALID_ARGUMENT.
+ */
 export function checkSelection(check: OptionCheck, selection: ShardSelection): void {
   const given = new Set(Object.entries(selection).flatMap(([name, value]) => (value === undefined ? [] : name)));
   const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));

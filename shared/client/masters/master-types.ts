@@ -1,4 +1,7 @@
-/** Options and results of MasterClient. Those that planners see, too, are in shared/client/masters/views.ts. */
+/**
+ * Options and results of MasterClient. The types that custom planner modules also use are in
+ * shared/client/masters/views.ts.
+ */
 
 import type { ShardId } from "../../types/ids.js";
 import type { ObjectStorage } from "../../types/storage.js";
@@ -30,7 +33,7 @@ export interface CreateShardOptions extends ShardWish, ClientCallOptions {
   readonly key?: string;
 }
 
-/** Options of `createKeyspace`. The members are those of each shard. */
+/** Options of `createKeyspace`. The numbers of members apply to each shard of the keyspace. */
 export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
   /** Name of the app of its shards, as the hosts define it. */
   readonly app: string;
@@ -49,7 +52,7 @@ export interface AuditOptions extends ClientCallOptions {
   readonly by?: string;
 }
 
-/** Options of changes that can be tried first. */
+/** Options of admin requests that support a dry run. */
 export interface OrderOptions extends AuditOptions {
   /** Returns the plan without changing anything. Default false. */
   readonly dryRun?: boolean;
@@ -57,7 +60,7 @@ export interface OrderOptions extends AuditOptions {
 
 /** Options of `setLimits` and `setShardDefaults`. */
 export interface SettingOptions extends OrderOptions {
-  /** Values that are absent return to those of a new deployment. Default false. */
+  /** Resets the omitted values to the defaults of a new deployment. Default false. */
   readonly reset?: boolean;
 }
 
@@ -74,19 +77,21 @@ export interface MoveReplicaOptions extends OrderOptions {
   /** The replica's current host and its new host. Each is an id, a prefix of an id, or a Raft address. */
   readonly from: string;
   readonly to: string;
-  /** Accepts a host that shares a machine, a zone or a label with more members. Default false. */
+  /** Accepts the new host even if more members of the shard then share a machine, a zone or a label. Default false. */
   readonly force?: boolean;
 }
 
-/** Limits on the concurrent work of the masters, and on the rate of snapshot transfers. */
+/**
+ * Limits on how many repairs, moves and requests the masters run concurrently, and on the rate of snapshot transfers.
+ */
 export interface WorkLimits {
   /** Replicas that are copied concurrently in the deployment, for repairs and for balancing. Default 64. */
   readonly copies: number;
   /** Replicas that are copied to one host concurrently. Default 8. */
   readonly copiesPerHost: number;
-  /** Restarts of replicas on one host. Default 64. */
+  /** The maximum number of concurrent replica restarts on one host. Default 64. */
   readonly restartsPerHost: number;
-  /** Requests to one host. Default 256. */
+  /** The maximum number of concurrent requests from the masters to one host. Default 256. */
   readonly requestsPerHost: number;
   /** Rate at which each host sends, and receives, snapshots; at least 1,000,000. Default 0: the host's own setting. */
   readonly snapshotBytesPerSecond: number;
@@ -102,7 +107,7 @@ export interface RestoreShardsOptions extends OrderOptions {
 
 /** A replica that moves to another host. */
 export interface ReplicaMove {
-  /** For `waitForOperation`; 0 in a dry run, and if a replica is on the new host already. */
+  /** The id to pass to `waitForOperation`. It is 0 in a dry run, and if the new host already has a replica. */
   readonly operationId: number;
   /** Description of what will happen. */
   readonly plan: readonly string[];
@@ -120,7 +125,7 @@ export interface SplitShardOptions extends OrderOptions {
 /** The split of a shard. */
 export interface ShardSplit {
   readonly shardId: number;
-  /** For `waitForOperation`; 0 in a dry run. */
+  /** The id to pass to `waitForOperation`. It is 0 in a dry run. */
   readonly operationId: number;
   /** For how long calls of the shard's objects are expected to wait, in milliseconds. */
   readonly expectedPauseMs: number;
@@ -130,7 +135,10 @@ export interface ShardSplit {
 
 /** Options of `changeKeyspace`. Fields that are absent stay as they are. */
 export interface ChangeKeyspaceOptions extends ChangeShardsOptions, SplitShardOptions {
-  /** The masters split shards until there are so many. With "auto" they choose the number. Shards are never merged. */
+  /**
+   * The desired number of shards. The masters split shards until the keyspace has this many. With "auto" they choose
+   * the number. Shards are never merged.
+   */
   readonly shards?: number | "auto";
 }
 
@@ -156,7 +164,10 @@ export interface MastersStatus {
   readonly shardsUnavailable: number;
   /** Shards that refuse writes because a disk or a heap is full. They may be healthy otherwise. */
   readonly shardsRefusingWrites?: number;
-  /** Shards of which more voters share a machine, a zone or a label of a `vary` rule than necessary. */
+  /**
+   * The number of shards whose voters are not spread as widely as possible: more of them than necessary share a
+   * machine, a zone, or the label of a `vary` placement rule.
+   */
   readonly shardsNotSpread?: number;
   /** True if no leading master could be asked, or it is cut off from NATS. The four numbers above are then 0. */
   readonly shardsUnknown?: boolean;
@@ -171,7 +182,7 @@ export interface MastersStatus {
   }[];
 }
 
-/** Changes since the previous item. The first item has all shards. */
+/** An item of `watchShards`: the shards that have changed since the previous item. The first item has all shards. */
 export interface ShardChanges {
   readonly shards: readonly ManagedShard[];
   readonly removedShardIds: readonly ShardId[];
@@ -189,8 +200,8 @@ export interface WaitOptions<Progress> extends ClientCallOptions {
 }
 
 /**
- * The members that are `left` on the hosts, and their number at the start of the drain (`from`). `remainingMs` is 0 if
- * unknown.
+ * The progress of a drain. `left` is the number of shard members that are still on the hosts, and `from` is their
+ * number at the start of the drain. `remainingMs` is the estimated remaining time, or 0 if it is unknown.
  */
 export interface DrainProgress {
   readonly left: number;
@@ -203,13 +214,13 @@ export interface EndedBackup {
   readonly id: string;
   /** Replica id of the master that made it. */
   readonly masterId: number;
-  /** "" for a download. */
+  /** The directory of the backup, or "" if the backup was downloaded to a client. */
   readonly directory: string;
   readonly startedAtMs: number;
   readonly endedAtMs: number;
-  /** Time since its end, by the clock of the master. */
+  /** The time since the backup ended, by the clock of the master. */
   readonly ageMs: number;
-  /** Why it is not complete; "" if it is. */
+  /** Why the backup is incomplete, or "" if it is complete. */
   readonly error: string;
 }
 
@@ -223,7 +234,7 @@ export interface BackupStatus {
   readonly schedule: string;
   /** The first scheduled time whose backup has not ended; 0 if there is none. */
   readonly dueAtMs: number;
-  /** "" if no backup runs. */
+  /** The id of the running backup, or "" if no backup runs. */
   readonly runningId: string;
   readonly last: EndedBackup | undefined;
   readonly lastComplete: EndedBackup | undefined;
@@ -231,24 +242,26 @@ export interface BackupStatus {
 
 /** When one certificate expires. */
 export interface CertificateEnd {
-  /** "master" with its replica id, "host" with its id, or "CA". */
+  /** Whose certificate this is: "master" with its replica id, "host" with its id, or "CA". */
   readonly holder: string;
   readonly expiresAtMs: number;
-  /** Whole days; below 0 if it has expired. */
+  /** Whole days until the certificate expires. It is negative if the certificate has expired. */
   readonly daysLeft: number;
 }
 
-/** When the certificates of masters and hosts expire, and their CA. */
+/** When the certificates of the masters, the hosts and their CA expire. */
 export interface CertificateStatus {
   /** A human-readable summary of the fields below. */
   readonly text: string;
   /** A certificate or the CA has less than 21 days left. */
   readonly needsAttention: boolean;
-  /** The first to expire comes first. */
+  /** The certificates, sorted by expiry with the earliest first. */
   readonly certificates: readonly CertificateEnd[];
-  /** The first to expire of the CAs that have signed them. */
+  /** The CA that expires first, among the CAs that have signed these certificates. */
   readonly ca: CertificateEnd;
-  /** Holders that have not reported: they are silent, or older than version 0.4. */
+  /**
+   * The masters and hosts that have not reported their certificate, because they are silent or older than version 0.4.
+   */
   readonly unknown: readonly string[];
 }
 
@@ -264,37 +277,43 @@ export interface DetailedStatus extends MastersStatus {
   readonly configChangeIndex: number;
   /** Time of silence after which a host is replaced. */
   readonly downAfterMs: number;
-  /** Hosts that hold the next feature level back, or are too old for the current one. */
+  /** Messages about hosts that prevent the next feature level, or are too old for the current level. */
   readonly featureLevelNotes: readonly string[];
-  /** Progress of the last comparison of states. */
+  /** The progress of the last scrub. */
   readonly scrub: string;
-  /** Lines that name the replicas that run, but are stalled, slow, stuck or damaged. At most ten are named. */
+  /** Messages about replicas that run, but are stalled, slow, stuck or damaged. At most ten replicas are named. */
   readonly stalledReplicas?: readonly string[];
-  /** Lines about heaps that are nearly full, or have no free space for a repair. */
+  /** Messages about heaps that are nearly full, or have no free space for a repair. */
   readonly heapNotes?: readonly string[];
-  /** Lines that name shards that refuse writes or are not spread, and new members that cannot catch up. */
+  /**
+   * Messages about shards that refuse writes or whose voters are not spread as widely as possible, and about new
+   * members that cannot catch up.
+   */
   readonly shardNotes?: readonly string[];
-  /** Lines about disks that are nearly full, or have no free space for a repair. */
+  /** Messages about disks that are nearly full, or have no free space for a repair. */
   readonly diskNotes?: readonly string[];
-  /** Lines about round trips between hosts that are too long for the settings, and hosts that leaders do not reach. */
+  /**
+   * Messages about round-trip times between hosts that are too long for the settings, and about hosts that leaders
+   * cannot reach.
+   */
   readonly networkNotes?: readonly string[];
-  /** Lines about hosts that keep crashing or freezing, and hosts to which a replica could not be copied. */
+  /** Messages about hosts that keep crashing or freezing, and about hosts to which a replica could not be copied. */
   readonly hostNotes?: readonly string[];
-  /** Lines that name the hosts that get more calls than they can serve, and their hot shards. */
+  /** Messages about hosts that get more calls than they can serve, and about their hot shards. */
   readonly overloadNotes?: readonly string[];
-  /** "accept" or "require"; empty without a certificate. */
+  /** The mode for signatures on control messages: "accept" or "require". It is empty without a certificate. */
   readonly controlSignatures: string;
   /** Senders of control messages without a valid signature in the last minute. */
   readonly unverifiedSenders: readonly { readonly sender: string; readonly reason: string }[];
-  /** `state` is "ready", "silent", "joining" or "voter". */
+  /** The spare masters, which can replace a lost master. `state` is "ready", "silent", "joining" or "voter". */
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
   /** What the replacement of a master by a spare waits for. */
   readonly replacement: string;
-  /** Absent before version 0.4. */
+  /** The status of the backups. Masters before version 0.4 do not report it. */
   readonly backup?: BackupStatus | undefined;
   /** Changes of certificate or token files that were refused, and ports that are open without certificates. */
   readonly accessNotes?: readonly string[];
-  /** Absent without certificates, and before version 0.4. */
+  /** When the certificates expire. Absent if the deployment uses none, or if the master is older than version 0.4. */
   readonly certificates?: CertificateStatus | undefined;
   /** The objects of each keyspace. The figures cover `shardsReported` shards: hosts of version 0.2 report none. */
   readonly keyspaces: readonly {
@@ -317,7 +336,7 @@ export interface DetailedStatus extends MastersStatus {
   })[];
 }
 
-/** Why something is not done for a shard; for all shards if `shardId` is 0. */
+/** The reason why the masters do not take some action on a shard. It applies to all shards if `shardId` is 0. */
 export interface ShardReason {
   readonly shardId: ShardId;
   readonly text: string;
@@ -325,7 +344,10 @@ export interface ShardReason {
 
 /** What the masters currently do, and what they do not do. */
 export interface MastersPlan {
-  /** `shardId` is 0 and `hostId` is empty if the action concerns none. */
+  /**
+   * The actions that the masters take. `shardId` is 0 if an action concerns no shard, and `hostId` is empty if it
+   * concerns no host.
+   */
   readonly actions: readonly {
     readonly shardId: ShardId;
     readonly hostId: string;
@@ -345,7 +367,7 @@ export interface MastersPlan {
   readonly healthyShards: number;
 }
 
-/** `holdUntilMs` is in milliseconds since 1970; 0 if the shard is not held. */
+/** The hold on a shard. `holdUntilMs` is its end in milliseconds since 1970, or 0 if the shard is not on hold. */
 export interface ShardHold {
   readonly shardId: ShardId;
   readonly holdUntilMs: number;
@@ -357,7 +379,10 @@ export interface ScrubOptions extends AuditOptions, WaitOptions<Pick<ScrubResult
   readonly shards?: readonly ShardRef[];
 }
 
-/** Numbers of shards in a comparison of states, and the shards that are not known to be equal. */
+/**
+ * The result of a scrub: how many shards were to be checked, were checked and had equal replicas. `findings` lists the
+ * shards whose replicas are not known to be equal.
+ */
 export interface ScrubResult {
   readonly total: number;
   readonly checked: number;
@@ -378,11 +403,11 @@ export interface RecoverShardsOptions extends OrderOptions {
   /** Default: all shards that have lost their quorum. The default `survivor` is the replica with the longest log. */
   readonly shards?: readonly { readonly shard: ShardRef; readonly survivor?: number }[];
   /**
-   * Hosts, by id or name, whose replicas count as lost even though they are known to run. Without it, a shard with such
-   * a replica is refused.
+   * Hosts, by id or name, whose replicas count as lost even though they are known to run. Without this option, the
+   * recovery of a shard with such a replica is refused.
    */
   readonly giveUp?: readonly string[];
-  /** From a dry run. Nothing is done if the plan has changed since. */
+  /** The `planHash` that a dry run has returned. Nothing is done if the plan has changed since. */
   readonly planHash?: string;
 }
 
@@ -405,7 +430,7 @@ export interface RescuePlan<Shard> {
 export interface RecoveryPlan
   extends RescuePlan<{
     readonly name: string;
-    /** The survivor that continues. */
+    /** The surviving replica from which the shard is recovered. */
     readonly replicaId: number;
     /** Whether acknowledged writes may be lost, and how many entries certainly are. */
     readonly mayLose: boolean;
@@ -435,7 +460,10 @@ export interface BackupOptions extends ClientCallOptions {
 /** Result of `backup`. It is complete if `failed` is 0. */
 export interface Backup {
   readonly directory: string;
-  /** `checked`: the export was read again and is valid. Otherwise `error` says why not. */
+  /**
+   * One entry for each shard. `checked` is true if the shard's export was read back and is valid. Otherwise `error`
+   * says what is wrong.
+   */
   readonly entries: readonly {
     readonly shardId: ShardId;
     readonly index: number;

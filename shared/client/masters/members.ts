@@ -13,8 +13,9 @@ interface GivenMembers {
 }
 
 /**
- * `fields` names the values that are given, and `defaulted` the others. Defaulted values are sent as
- * `INITIAL_DEFAULTS`, because masters of version 0.1 ignore `defaulted`.
+ * Converts the members and placement rules to the fields of a request. `fields` lists the values that the caller has
+ * given, and `defaulted` lists the omitted values. Omitted values are sent as `INITIAL_DEFAULTS`, because masters of
+ * version 0.1 ignore `defaulted`.
  */
 export function membersToWire({ voters, nonVoters: nonVotings, witnesses, place: placement }: GivenMembers) {
   const given = { voters, nonVotings, witnesses, placement };

@@ -1,7 +1,7 @@
 /**
- * Resolves the names of shards and hosts that people type. The commands and the client share it, so that a name means
- * the same everywhere. Errors for empty, unknown and ambiguous names say how to find the right one. Also names the person
- * who calls.
+ * Resolves the names of shards and hosts that people type. The CLI and the client share this code, so that a name means
+ * the same everywhere. The error for an empty, unknown or ambiguous name says how to find the right name. This file
+ * also determines the user name that the masters record with a change.
  */
 
 import { hostname, userInfo } from "node:os";

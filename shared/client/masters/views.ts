@@ -1,4 +1,7 @@
-/** Replies of the masters as plain objects without optional fields. `--json` prints them, and a planner gets them. */
+/**
+ * The replies of the masters, converted to plain objects without optional fields. The CLI prints them with `--json`,
+ * and custom planner modules receive them.
+ */
 import type { drumline } from "#gen/drumline.js";
 import { copyLeftMs } from "../../text/size-text.js";
 import type { CopyProgress } from "../../types/control.js";
@@ -61,11 +64,17 @@ export interface ManagedShard {
    */
   readonly sizeBytes: number;
   readonly replicas: readonly ManagedReplica[];
-  /** Set for a retired shard: the two shards that it was split into. It has no objects, and forwards calls. */
+  /**
+   * Set for a shard that was split: the ids of its two child shards. The split shard has no objects, and forwards
+   * calls.
+   */
   readonly splitInto?: readonly number[];
-  /** Set while the shard refuses writes because a disk or a heap is full: which one. */
+  /** Set while the shard refuses writes because a disk or a heap is full. It says which disk or heap is full. */
   readonly writeRefusal?: string;
-  /** Set if more of its voters have the same value of a label than necessary: that label, such as "zone". */
+  /**
+   * A host label, such as "zone", for which more voters of the shard than necessary have the same value. Absent if
+   * there is no such label.
+   */
   readonly crowdedLabel?: string;
 }
 
@@ -80,7 +89,10 @@ export interface ManagedKeyspace {
   readonly placement: readonly string[];
   /** Set for a keyspace from a backup: "restoring" until its restore is complete, then "restored". */
   readonly copy?: string;
-  /** The masters split shards until there are so many, or choose the number. Absent unless that was asked for. */
+  /**
+   * The number of shards that the masters reach by splitting, or "auto" if they choose the number. Absent unless an
+   * operator has requested it.
+   */
   readonly wantedShards?: number | "auto";
   /** Shards that were split. Absent if there are none. */
   readonly retiredShards?: readonly number[];
@@ -88,9 +100,9 @@ export interface ManagedKeyspace {
   readonly splitOperationId?: number;
   /** Splits that were aborted since the last one that succeeded. Absent if there are none. */
   readonly failedSplits?: number;
-  /** The split in progress, or why the next one waits. Absent if none is wanted. */
+  /** Describes the split in progress, or why the next split waits. Absent if the keyspace needs no split. */
   readonly growth?: string;
-  /** In the order of their slots. */
+  /** The shards of the keyspace, in the order of their slots. */
   readonly shards: readonly {
     /** The range of its slots, both ends included. */
     readonly firstSlot: number;
@@ -183,7 +195,7 @@ export interface MasterEvent {
   readonly text: string;
 }
 
-/** proto: Role */
+/** The role names, indexed by the values of the protobuf enum `Role`. */
 const ROLES = ["", "voter", "nonVoting", "witness"] as const;
 
 function copyFromWire(copy: drumline.v1.CopyProgress.$Properties | null | undefined): CopyProgress {
@@ -330,7 +342,8 @@ export interface PlannerInput {
 }
 
 /**
- * The export `plan` of a planner module. The leading master calls it every few seconds, in a separate process, and
- * takes the safe steps towards its latest answer. A shard that the answer omits stays where it is.
+ * The function `plan` that a custom planner module exports, which returns the desired placement of shards. The leading
+ * master calls it every few seconds, in a separate process, and moves towards its latest result as far as that is safe.
+ * A shard that the result omits stays where it is.
  */
 export type Planner = (input: PlannerInput) => readonly ShardPlacement[] | Promise<readonly ShardPlacement[]>;

@@ -40,12 +40,12 @@ import {
 export interface AdministrationParts extends KeyedShards {
   links(): Links;
   feed(): Promise<FeedPort>;
-  /** The time of the hosts. Undefined without hosts. */
+  /** Returns the hosts' wall-clock time in milliseconds since 1970. The method is absent if there are no hosts. */
   time?(): number;
   shardIds(): Promise<readonly ShardId[]>;
-  /** Makes a call id for this shard, with which `use` sends operations. */
+  /** Creates a call id for this shard, and passes `use` a function that sends admin operations under that id. */
   withId<T>(shardId: ShardId, use: (send: SendWithId) => Promise<T>): Promise<T>;
-  /** Sends an operation, and asks no other replica if the host is too old for it. */
+  /** Sends an admin operation. If the host is too old to know the operation, no other replica is asked. */
   call(call: ObjectCall): Promise<ObjectAnswer>;
 }
 
@@ -62,7 +62,7 @@ export class Administration {
     this.#parts = parts;
   }
 
-  /** Resolves to the stored data of one object, and its pending work. */
+  /** Resolves to the stored data of one object, and its pending tasks. */
   async inspect(type: string, key: string): Promise<ObjectInspection> {
     checkKey(key);
     return await inspectObject(this.#operate, await this.#parts.shardOf(key), { type, key });
@@ -100,7 +100,8 @@ export class Administration {
     const replace = options?.replace === true;
     if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
     const parts = this.#parts;
-    // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
+    // Each page of records is sent with a call id, so that a retry cannot overwrite what a command has written since
+    // the first attempt.
     const write: ImportTarget["write"] = (shardId, records, mode) =>
       parts.withId(shardId, (send) => writePage(parts, send, shardId, { records, replace, mode }));
     return importRecords(

@@ -1,13 +1,14 @@
 /**
- * Ids of a client's commands. A shard applies an id once, and keeps its answer until the client confirms it or the id's
- * deadline (`latestMs`) has passed.
+ * The call ids with which shards deduplicate a client's commands. A shard applies each id once, and stores its answer
+ * until the client confirms the id or the id's deadline (`latestMs`) has passed.
  *
  * That deadline is on the shard's clock, which differs from the client's estimate if the shard is ahead of the hosts,
  * or if the client was frozen. The shard then rejects the call and reports its time, and the client calls again with a
  * corrected id.
  *
- * Invariants: `confirmed` never includes a number that may be sent again. A command gets another id only if no attempt
- * with the first one can have run: the shard may have dropped that answer, and would run the command a second time.
+ * Invariants: the `confirmed` field of an id, up to which a shard may drop stored answers, never includes a number that
+ * may be sent again. A command gets another id only if no attempt with the first id can have run: the shard may have
+ * dropped that answer, and would run the command a second time.
  */
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -20,16 +21,19 @@ import { type Settler, settleWith } from "../hosts/open-calls.js";
 /** Time after the caller has stopped waiting in which a late attempt is still accepted. */
 const MARGIN_MS = 30_000;
 const LATEST_MAX_MS = 270_000;
-/** The most ids that one command gets. More than two are needed only if a clock steps again during the call. */
+/**
+ * The maximum number of call ids that one command gets. More than two are needed only if a clock jumps again during the
+ * call.
+ */
 const IDS_MAX = 4;
 /** How long a shard's reported time may be reused for a command that other processes may repeat (`sendNamed`). */
 const FRESH_MS = 10_000;
-/** A `latestMs` that has passed in every shard. */
+/** A deadline (`latestMs`) that has passed on every shard. The shard rejects such a call, and reports its time. */
 const PASSED_MS = 1;
 
 /**
- * Makes all attempts of a command with one id. The outcome of its error must cover all of them. Returns a promise, or
- * ends through `settler`.
+ * Makes all attempts of a command under one call id. The `outcome` of its error must take all these attempts into
+ * account. It either returns a promise, or passes the result to `settler`.
  */
 export type SendCommand<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
@@ -39,7 +43,10 @@ interface ReportedTime {
   readonly heardMs: number;
 }
 
-/** An id in the list of open ones. Unlike a Set, a list makes no garbage while its members come and go. */
+/**
+ * A node in the doubly linked list of the ids whose commands are in flight. Unlike a Set, a linked list creates no
+ * garbage while its members come and go.
+ */
 interface OpenId {
   readonly id: CallId;
   older: OpenId | undefined;
@@ -113,7 +120,10 @@ export class CallIds {
   #newest: OpenId | undefined;
   #last = 0;
 
-  /** `time` is that of the hosts in milliseconds since 1970, and `now` a monotonic clock. `client` must be unique. */
+  /**
+   * `time` returns the hosts' time in milliseconds since 1970, and `now` is a monotonic clock. The client id `client`
+   * must be unique.
+   */
   constructor(time: () => number, now: () => number = REAL_CLIENT_ENV.now, client: string = crypto.randomUUID()) {
     this.#client = client;
     this.#time = time;
@@ -126,10 +136,12 @@ export class CallIds {
   }
 
   /**
-   * Sends a command that any process may repeat under the name `client` within `objectCallLatestMs`.
+   * Sends a command with an idempotency key, from which the client id `client` is derived. Any process may repeat the
+   * command under that id within `objectCallLatestMs`.
    *
-   * A shard that is a few minutes ahead would accept the id, but drop the answer too early. So unless the shard has
-   * just reported its time, the first id is one that it must reject.
+   * A shard whose clock is a few minutes ahead would accept the id, but drop the stored answer too early. So unless the
+   * shard has just reported its time, the first attempt has an expired deadline, which makes the shard reject it and
+   * report its time.
    */
   async sendNamed<T>(
     shardId: ShardId,
@@ -138,7 +150,8 @@ export class CallIds {
     send: (id: CallId, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const endMs = this.now() + timeoutMs;
-    // Add the timeout, so that a repeat that starts just before the name expires still finds the stored answer.
+    // Add the timeout, so that a repeat that starts just before `objectCallLatestMs` ends still finds the stored
+    // answer.
     const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
       const isFresh = this.now() - (this.#reported.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
@@ -158,7 +171,10 @@ export class CallIds {
     }
   }
 
-  /** For Command only. Makes the next id, which is not confirmed until `close`. */
+  /**
+   * Creates the next call id. Later ids do not confirm it until it is passed to `close`. Only `Command` calls this
+   * method.
+   */
   open(shardId: ShardId, timeoutMs: number): OpenId {
     this.#last += 1;
     const latestMs = Math.round(this.#timeOf(shardId) + Math.min(timeoutMs + MARGIN_MS, LATEST_MAX_MS));
@@ -171,14 +187,14 @@ export class CallIds {
     return open;
   }
 
-  /** For Command only, once for each id. */
+  /** Marks an id as finished, so that later ids can confirm it. Only `Command` calls this method, once for each id. */
   close(open: OpenId): void {
     const { older, newer } = open;
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
     if (newer === undefined) this.#newest = older;
     else newer.older = older;
-    // A closed id in the old generation would keep all later ones alive.
+    // Clear the links. A closed id in V8's old generation would otherwise keep all later ids from being collected.
     open.older = undefined;
     open.newer = undefined;
   }
@@ -188,14 +204,17 @@ export class CallIds {
     return reported === undefined ? this.#time() : reported.timeMs + this.now() - reported.heardMs;
   }
 
-  /** For a caller that has a replica of the shard, and so need not ask for its time. */
+  /**
+   * Records the shard's time. A caller that runs a replica of the shard uses this to avoid asking the shard for its
+   * time.
+   */
   noteTime(shardId: ShardId, timeMs: number): void {
     this.#reported.set(shardId, { timeMs, heardMs: this.now() });
   }
 
   /**
-   * Records the shard's time if `error` reports it. True if it does, and the command has certainly not run with this
-   * id.
+   * Records the shard's time if `error` reports it. Returns true if the time was reported and the command has certainly
+   * not run under this id, so that it can be sent again with a corrected id.
    */
   learn(shardId: ShardId, id: CallId, error: unknown): boolean {
     const timeMs = shardTimeOfRefusal(error, id);

@@ -60,7 +60,10 @@ export interface ConnectOptions extends ClientAccess {
 
 const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
 
-/** See `connect` in nodehost/objects-on-demand.ts, which loads this file at its first call. */
+/**
+ * Implements the public `connect`, which is documented in nodehost/objects-on-demand.ts and loads this file at its
+ * first call.
+ */
 export async function connect(
   hosts: string | readonly string[],
   options: ConnectOptions = {},
@@ -85,8 +88,8 @@ export async function connectWith(
   const registry = ShardRegistry.create(addresses, access);
   const shards = new ShardClient(registry);
   await shards.connectDuring(registry.start({ timeoutMs }), addresses);
-  // Created only now, because with an incomplete registry the map could mistake one of several keyspaces for the only
-  // one.
+  // The slot map is created only after the registry has started. With an incomplete registry, the map could mistake one
+  // of several keyspaces for the only keyspace.
   const slots = new SlotMap(registry, keyspace);
   const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
   try {
@@ -103,8 +106,8 @@ function nameOf(type: string | ObjectDefinition): string {
 }
 
 /**
- * Resolves to the name that the hosts find in the certificate or token. It is part of the id of a command with an
- * idempotency key.
+ * Asks a host for this client's caller name, which the host takes from the certificate or token. The name is part of
+ * the call id of a command with an idempotency key.
  */
 async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
   try {
@@ -133,7 +136,10 @@ export class KeyspaceClient extends Administration implements FeedClient {
   };
   readonly #check = new OptionCheck("ObjectClient");
   readonly #warnings = new CallWarnings();
-  /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
+  /**
+   * The caller name by which the hosts know this client. A client without a certificate has no name. For other clients
+   * this field is undefined until a host has been asked (`askCaller`).
+   */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
@@ -175,7 +181,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#shards = shards;
     this.#shards.locate = slots.locate;
     this.#shards.isRetired = slots.isRetired;
-    // Browser clients share watches on the hosts, which would otherwise stay on the shards of the former keyspace.
+    // When a restored keyspace takes over the name of this keyspace, reopen the watches that serve browser clients.
+    // They would otherwise stay on the shards of the former keyspace.
     slots.onPromotion = () => {
       for (const attachment of this.#attachments) void attachment.recheck();
     };
@@ -284,7 +291,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
     index: Name,
     options?: FindOptions<Query, IndexInput>,
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    // The caller's source location is known only here, because a generator runs later.
+    // Capture the caller's source location for warnings now. The generator runs later, when the caller is off the
+    // stack.
     const hits = this.#find(type, index, options, this.#warnings.at(this.find));
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
@@ -322,7 +330,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
   async status(): Promise<ObjectShardStatus[]> {
     return await askEach(this.#successors, await this.#shardIds(), async (shardId) => {
       const status = await this.#operate(shardId, "status", undefined);
-      // Filter out removed replicas: a shard keeps their versions unless they stop the leader from running commands.
+      // Filter out removed replicas. A shard keeps the versions that they have reported, unless these versions stop the
+      // leader from running commands.
       const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
       return {
         ...status,

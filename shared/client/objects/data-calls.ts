@@ -12,13 +12,16 @@ import { askEach, NO_SUCCESSORS } from "./successors.js";
 
 /** Reaches the shards of one keyspace. */
 export interface DataRoute {
-  /** Only a host may name a caller. */
+  /** The user in whose name the calls are made. Only a host may specify a caller. */
   readonly caller?: string | undefined;
   call(call: ObjectCall, signal?: AbortSignal): Promise<ObjectAnswer>;
   watch(shardId: ShardId, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** Returns a function for each shard. If its shard is split, the function continues with the successors. */
+/**
+ * Returns one function for each shard, which reads a page of `find` results from that shard. If the shard is split, the
+ * function continues with its child shards.
+ */
 export function finders(
   route: DataRoute,
   shardIds: readonly ShardId[],
@@ -51,7 +54,10 @@ export function follower(route: DataRoute, shardOf: (key: string) => Promise<Sha
   };
 }
 
-/** For one reader in a client. A gateway does not read ahead, because it would hold the pages of all its slow readers. */
+/**
+ * Wraps a transport so that it prefetches pages of rows for one `follow` loop of a client. A gateway does not prefetch,
+ * because it would have to keep the pages of all its slow readers in memory.
+ */
 export function readingAhead({ page, watch }: FollowTransport): FollowTransport {
   const ahead = new ReadAhead<FollowedPage>();
   return {

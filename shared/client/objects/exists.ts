@@ -1,6 +1,7 @@
 /**
- * Implements `exists`. In the client's own name, it lists keys from just before the key, so it needs exactly the same
- * permissions as `keys`. In the name of a user, it is an operation that calls `authorize` for that one object.
+ * Implements `exists`. Without the option `caller`, it lists keys starting just before the wanted key, so it needs
+ * exactly the same permissions as `keys`. With `caller`, it sends a dedicated request, for which the host calls
+ * `authorize` for that user and that single object.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -21,7 +22,7 @@ export function callerOfExists(options: object | undefined, check: OptionCheck):
   return undefined;
 }
 
-/** Asks in the name of the route's caller. */
+/** Asks the shard whether the object exists, in the name of the user `route.caller`. */
 export async function existsFor(
   route: DataRoute,
   shardId: ShardId,
@@ -41,7 +42,9 @@ export async function existsFor(
 
 type List = (range: Pick<ObjectListing, "after" | "limit">) => Promise<readonly string[]>;
 
-/** Few keys lie between `before(key)` and `key`, and usually none. */
+/**
+ * The page size for listing keys. It is small, because few keys lie between `before(key)` and `key`, and usually none.
+ */
 const PAGE_KEYS = 8;
 const HIGHEST = "\uffff";
 

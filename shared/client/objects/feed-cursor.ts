@@ -13,7 +13,10 @@ import { ValueReader, ValueWriter } from "../../objects/value.js";
 
 const VERSION = 1;
 
-/** By the first slot of their shards, so that the children of a split find the position of their parent. */
+/**
+ * The reader's position in each shard's change log. The map is keyed by the shard's first slot, so that the children of
+ * a split find the position of their parent.
+ */
 export type Positions = Map<number, Uint8Array>;
 
 type Types = readonly string[] | undefined;
@@ -26,7 +29,10 @@ export function encodeCursor(positions: Positions, types: Types = []): string {
   return Buffer.from(w.varint(crc32(w.since(0))).finish()).toString("base64url");
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT, or DL_ERR_CURSOR_EXPIRED if the cursor has skipped the changes of a wanted type. */
+/**
+ * Returns the positions in a cursor. Throws DL_ERR_INVALID_ARGUMENT for an invalid cursor, or DL_ERR_CURSOR_EXPIRED if
+ * the cursor has skipped the changes of a type in `wanted`.
+ */
 export function decodeCursor(cursor: unknown, wanted: Types): Positions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
   if (types === undefined || positions === undefined) {

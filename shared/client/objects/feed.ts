@@ -1,10 +1,11 @@
 /**
- * The client's side of the change feed (docs/internals/change-log.md). A batch has one page of each shard, or of as
- * many as fit. The client keeps all positions, so hosts keep nothing for a reader.
+ * The client's side of the change feed (docs/internals/change-log.md). A batch has one page of changes from each shard,
+ * or from as many shards as fit. The client keeps its position in each shard's change log, so hosts keep no state for a
+ * reader.
  *
  * Invariants: every shard has a position before the first change is delivered. A shard is asked only after the reader
- * has asked for the batch, and contributes at most one page to it. Watches only wake an idle feed: no change depends on
- * them.
+ * has asked for the batch, and contributes at most one page to it. Watches on the shards only wake an idle feed: the
+ * changes themselves always come from pages.
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
@@ -36,11 +37,17 @@ import { timerFields } from "./timer-transfer.js";
 const CONCURRENT_SHARDS = 16;
 /** Once a batch has this size, no further shards are asked. */
 const BATCH_BYTES = 1024 * 1024;
-/** The heap that the backlogs of all shards may take together. A longer backlog is delivered in several rounds. */
+/**
+ * The heap limit for the backlogs of all shards together. A backlog lists the undelivered changes of one shard
+ * (shard-feed.ts). A longer backlog is collected and delivered in several parts.
+ */
 const BACKLOG_BYTES = 48 * 1024 * 1024;
-/** A reader that has caught up asks all shards again only after this time, so that their changes share requests. */
+/**
+ * The minimum interval at which a reader that has caught up polls the shards, so that one request fetches several
+ * changes. It grows with the number of shards.
+ */
 const PAUSE_MS = { least: 50, perShard: 2 };
-/** An idle feed checks this often whether its keyspace has other shards, which needs no request. */
+/** How often an idle feed checks whether the set of shards of its keyspace has changed. The check sends no request. */
 const IDLE_CHECK_MS = 1_000;
 
 export interface FeedShard {
@@ -55,7 +62,7 @@ export interface FeedPort {
   readonly successors: Successors;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
-  /** In the order of their slots. */
+  /** Returns the shards of the keyspace, in the order of their slots. */
   shards(): Promise<readonly FeedShard[]>;
   /** Milliseconds since 1970. */
   now(): number;
@@ -67,7 +74,10 @@ export interface FeedOptions {
   readonly after?: string | undefined;
   readonly types?: readonly string[] | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** An idle feed asks the shards this often, and yields an empty batch with a new mark. Default: never. */
+  /**
+   * An idle feed polls the shards at this interval, and yields an empty batch with a new `mark` (see `RecordBatch`).
+   * Default: never.
+   */
   readonly idleMs?: number | undefined;
 }
 
@@ -95,7 +105,10 @@ interface LastPage {
   readonly isAtEnd: boolean;
 }
 
-/** One loop of one reader. Without `asRecords`, its batches have only the fields of a `ChangeBatch`. */
+/**
+ * The state of one `for await` loop over the change feed. With `asRecords`, the changes have all the fields of an
+ * export. Without it, the batches have only the fields of a `ChangeBatch`.
+ */
 export class Feed {
   readonly #port: FeedPort;
   readonly #options: FeedOptions;
@@ -115,12 +128,13 @@ export class Feed {
     this.#options = options;
     this.#asRecords = asRecords;
     this.#positions = options.after === undefined ? new Map() : decodeCursor(options.after, options.types);
-    // The watch and the request of each shard listen to `#ended`, and each feed of the client to `port.closed`.
+    // Disable Node's warning about many listeners. The watch and the request of each shard listen to `#ended`, and each
+    // feed of the client listens to `port.closed`.
     setMaxListeners(0, this.#ended.signal, port.closed);
     if (port.closed.aborted) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
   }
 
-  /** `left` aborts when the reader leaves its loop. */
+  /** Yields the batches of changes. The signal `left` aborts when the reader leaves its loop. */
   async *batches(left?: AbortSignal): AsyncGenerator<RecordBatch> {
     const { signal } = this.#ended;
     const end = (): void => {
@@ -156,7 +170,8 @@ export class Feed {
     const isFirst = this.#positions.size === 0;
     const changes: RecordChange[] = [];
     const batchOf = ({ shardId }: FeedShard): number => this.#lastPages.get(shardId)?.batch ?? 0;
-    // By slot, because a shard may be split after it has answered.
+    // The shards that have contributed to this batch. They are compared by slot range and not by id, because a shard
+    // may be split after it has answered.
     const answered: FeedShard[] = [];
     const isOpen = (shard: FeedShard): boolean =>
       batchOf(shard) < batch &&
@@ -193,7 +208,10 @@ export class Feed {
     }
   }
 
-  /** Resolves to the size of the page, or to 0 when the shard was split and its successors are known. */
+  /**
+   * Appends the shard's next page to `changes`, and resolves to its size in bytes. If the shard was split, it resolves
+   * to 0 once the child shards are known.
+   */
   async #readPage(shard: FeedShard, changes: RecordChange[]): Promise<number> {
     const { shardId, firstSlot } = shard;
     const askedMs = this.#port.now();
@@ -214,7 +232,8 @@ export class Feed {
       const { value } = await this.#port.route.call(operationCall(shardId, "changes", request), this.#ended.signal);
       return { ...(decodeValue(value) as ChangesPage<EncodedChange>), bytes: value.length };
     });
-    // A new shard may be the child of a split, which starts from the parent's position without the parent's backlog.
+    // Forget the shards that the keyspace no longer has. The new shard may be the child of a split, which starts from
+    // the parent's position without the parent's backlog.
     const current = new Set(this.#shards.map((shard) => shard.shardId));
     for (const known of this.#shardFeeds.keys()) if (!current.has(known)) this.#shardFeeds.delete(known);
     this.#shardFeeds.set(shardId, feed);
@@ -228,7 +247,7 @@ export class Feed {
     if (leftMs > 0) await this.#port.sleep?.(leftMs, this.#ended.signal);
   }
 
-  /** Resolves to true if `idleMs` has passed instead. */
+  /** Waits until a shard may have changes, and resolves to false. Resolves to true if `idleMs` passes first. */
   async #waitForChange(): Promise<boolean> {
     if (this.#ended.signal.aborted) return false;
     this.#woken = new AbortController();
@@ -237,13 +256,17 @@ export class Feed {
     for (let leftMs = this.#options.idleMs ?? Number.POSITIVE_INFINITY; leftMs > 0; leftMs -= IDLE_CHECK_MS) {
       await (this.#port.sleep?.(Math.min(leftMs, IDLE_CHECK_MS), signal) ?? once(signal, "abort"));
       if (signal.aborted) return false;
-      // A restored keyspace that is promoted takes over the name, and the former shards do not notice that.
+      // When a restored keyspace is promoted, it takes over this keyspace's name. The watches on the former shards do
+      // not notice that, so compare the lists of shards.
       if ((await this.#port.shards()).some(({ shardId }, at) => shardId !== this.#shards[at]?.shardId)) return false;
     }
     return true;
   }
 
-  /** A watch stays open until its own shard changes, so a busy shard does not reopen those of the others. */
+  /**
+   * Watches one shard, and wakes the feed when that shard has changes. The watch stays open until then, so a busy shard
+   * does not cause the watches of the other shards to be reopened.
+   */
   async #watch({ shardId, firstSlot }: FeedShard): Promise<void> {
     const args = defined(this.#positions.get(firstSlot), "the position in a shard that was read");
     const query = encodeWatchQuery({ type: OPERATION_TYPE, key: "", name: "changes", args });
@@ -261,7 +284,10 @@ export class Feed {
   }
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. A null, as databases return it, means that there is no cursor. */
+/**
+ * Checks the options of `changes`, and throws DL_ERR_INVALID_ARGUMENT. `after` may be null, as databases return it,
+ * which means that there is no cursor.
+ */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
   // With a misspelled `after`, the reader would miss the objects that were removed while it was away.
   optionsOf(options, "changes", ["after", "types", "signal"]);
@@ -279,7 +305,10 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
   };
 }
 
-/** These errors end when the client has found the new shards. The reader's next loop then checks its cursor there. */
+/**
+ * The errors which mean that the keyspace's shards were replaced, with an explanation for the reader. They stop once
+ * the client has found the new shards. The reader's next loop then checks its cursor against those shards.
+ */
 const REPLACED: Partial<Record<ErrorCode, string>> = {
   DL_ERR_SHARD_NOT_FOUND: "a shard of the keyspace is gone, as during a restore",
   DL_ERR_DEPLOYMENT_MISMATCH: "another deployment now answers at the client's addresses",
@@ -291,7 +320,10 @@ function explainToReader(error: unknown): unknown {
   return new OpError("DL_ERR_SHARD_NOT_READY", `${cause}; start again with the last cursor`, { cause: error });
 }
 
-/** A host before 0.7 knows neither operation of the change log. */
+/**
+ * Converts an "unknown operation" error to DL_ERR_VERSION. A host before version 0.7 can neither read nor configure a
+ * change log.
+ */
 export function explainOldHost(error: unknown): unknown {
   if (!hasReason(error, "unknownOperation")) return error;
   return new OpError("DL_ERR_VERSION", levelNeeded("the change log", "changeLog"), { cause: error });

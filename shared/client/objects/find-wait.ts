@@ -1,11 +1,11 @@
-/** Paces a `find` that waits for an index. */
+/** The retry schedule of a `find` that waits for an index to be built. */
 import { backoffMs } from "../../backoff.js";
 import type { RetrySchedule } from "../../objects/find.js";
 
 const FIRST_MS = 10;
 const MAX_MS = 500;
 
-/** Each wait ends `timeoutMs` after its beginning. */
+/** Returns a retry schedule with exponential backoff. Each run of the schedule ends `timeoutMs` after it began. */
 export function roundsWithin(timeoutMs: number): RetrySchedule {
   return async function* () {
     const endMs = performance.now() + timeoutMs;

@@ -6,10 +6,10 @@ import { mix32 } from "../../codec/mix.js";
 
 type Part = string | Uint8Array;
 
-/** A slot has two words for the hash of the name, and two checksums. */
+/** The 32-bit words in one slot of the hash table: two for the hash of the name, and two for the checksums. */
 const SLOT_WORDS = 4;
 
-/** Two words that tell contents apart. */
+/** Two 32-bit checksums of an object's or row's content, which show whether a duplicate has different content. */
 export type Checksums = readonly [number, number];
 
 export function checksumOf(...parts: readonly Part[]): number {
@@ -47,7 +47,9 @@ export class Fingerprints {
     return this.#slots[this.#slotOf(...wordsOf(name))] !== 0;
   }
 
-  /** Returns the checksums with which the name was added first, or undefined if it is new. */
+  /**
+   * Adds the name if it is new, and returns undefined. If it was added before, returns the checksums from that time.
+   */
   add(name: string, checksums: Checksums): Checksums | undefined {
     const words = wordsOf(name);
     const at = this.#slotOf(...words);
@@ -76,7 +78,7 @@ export class Fingerprints {
   }
 }
 
-/** The first word is never 0, which marks a free slot. */
+/** Hashes a name to two 32-bit words. The first word is never 0, because 0 denotes a free slot. */
 function wordsOf(name: string): [number, number] {
   return [hashOf([name], 0x85ebca6b) | 1, hashOf([name], 0xc2b2ae35)];
 }

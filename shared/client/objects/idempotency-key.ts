@@ -1,9 +1,9 @@
 /**
  * Derives a call id from an Idempotency-Key, so that every host recognizes a retry.
  *
- * Invariant: the name for a header never changes, because a retry may reach a host of another version. So the two forms
- * of a key, bare and in quotes, keep their own names, and each call also looks for a stored answer under the other
- * name.
+ * Invariant: the id that is derived from a header never changes between versions, because a retry may reach a host of
+ * another version. So the two forms of a key, with and without quotes, give different ids, and each call also looks for
+ * a stored answer under the id of the other form (`alias`).
  */
 
 import { createHash } from "node:crypto";
@@ -13,7 +13,10 @@ import type { ObjectCall } from "../../objects/port.js";
 /** A string of RFC 8941, in which a backslash escapes a quote or a backslash. */
 const QUOTED = /^"((?:[^"\\]|\\["\\])*)"$/;
 
-/** `headers` are the values of all Idempotency-Key headers of the request. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Derives the client id of a call from its idempotency key, and the `alias` from the key's other form (with or without
+ * quotes). `headers` are the values of all Idempotency-Key headers of the request. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function namesOf(
   { caller, type, key, name }: Pick<ObjectCall, "caller" | "type" | "key" | "name">,
   headers: readonly string[],
@@ -23,7 +26,7 @@ export function namesOf(
   const bare = QUOTED.exec(header)?.[1]?.replace(/\\(.)/g, "$1");
   if ((bare ?? header) === "") throw invalid("Idempotency-Key is empty, expected a new UUID for each command");
   const other = bare ?? `"${header.replace(/["\\]/g, "\\$&")}"`;
-  // The name includes the caller, so that no caller gets another one's answer.
+  // The hash includes the caller, so that no caller gets the stored answer of another caller.
   const hash = (form: string): string =>
     createHash("sha256")
       .update(JSON.stringify([caller, type, key, name, form]))

@@ -1,10 +1,11 @@
 /**
- * Decides which timers, alarms and expiries an import holds back, and releases them when it ends
+ * An import suspends ("holds") the timers, alarms and expiries of imported objects, so that they do not fire before all
+ * objects are written. This file decides what is held, and releases it when the import ends
  * (docs/internals/imports.md).
  *
- * Invariants: an import releases only its own objects, and only after it has recorded that all of them are written. A
- * repeated import that finds this record writes nothing, because it would bring back objects and timers that have ended
- * since.
+ * Invariants: an import releases only the objects in its own input, and only after it has stored a progress note which
+ * says that all of them are written. A repeated import that finds this note writes nothing, because it would bring back
+ * objects and timers that have ended since.
  */
 import { hasReason, OpError } from "../../errors.js";
 import type { ImportId, ImportState } from "../../objects/imports.js";
@@ -13,12 +14,15 @@ import type { ShardId } from "../../types/ids.js";
 import { askEach, pagesOfEach, type Successors } from "./successors.js";
 
 const WRITING = "writing";
-/** Followed by the checksum of all records. */
+/** The prefix of the progress note after all objects are written. The checksum of all records follows it. */
 const WRITTEN = "written ";
 
 export type ObjectName = { readonly type: string; readonly key: string };
 
-/** All shards of the keyspace. These operations do not follow splits by themselves. */
+/**
+ * Access to all shards of the keyspace. This `operate` does not retry on the child shards after a split, so its callers
+ * must use `successors`.
+ */
 export interface ImportKeyspace {
   shardIds(): Promise<readonly ShardId[]>;
   readonly successors: Successors;
@@ -27,12 +31,12 @@ export interface ImportKeyspace {
 
 export class ImportHold {
   readonly #keyspace: ImportKeyspace;
-  /** Follows the key of the first object through splits. */
+  /** Sends operations to the shard that has the import's first object, even if that shard is split meanwhile. */
   readonly #operate: Operate;
   readonly #shardId: ShardId;
   readonly #id: ImportId;
   #progress = "";
-  /** False below feature level 8. */
+  /** True if the deployment can suspend the timers of imported objects, which needs feature level 8. */
   isSupported = false;
   holdsAll = false;
 
@@ -43,12 +47,15 @@ export class ImportHold {
     this.#id = id;
   }
 
-  /** True if all objects are in place, and only their release remains. */
+  /** True if all objects are written, and it only remains to release their suspended timers. */
   get isWritten(): boolean {
     return this.#progress.startsWith(WRITTEN);
   }
 
-  /** Call it before the first page is sent. Without `writes` it only finds out whether holds are supported. */
+  /**
+   * Reads the progress note of an earlier run, and decides whether to suspend the timers of all objects. Call it before
+   * the first page is sent. If `writes` is false, it only finds out whether timers can be suspended.
+   */
   async begin(writes: boolean): Promise<void> {
     const state = await this.#readState();
     this.isSupported = state !== undefined;
@@ -60,8 +67,8 @@ export class ImportHold {
   }
 
   /**
-   * Call it when all pages are written. `checksum` covers all records. Resolves to the number of objects that other
-   * imports hold in these shards.
+   * Releases the suspended timers of this import's objects. Call it when all pages are written. `checksum` covers all
+   * records. Resolves to the number of objects in these shards whose timers other imports have suspended.
    */
   async release(
     shardIds: readonly ShardId[],

@@ -6,7 +6,7 @@ import { levelNeeded } from "../../types/features.js";
 import type { ObjectName } from "./import-hold.js";
 import { nameOf } from "./record-kinds.js";
 
-/** Names in the warning about skipped objects. */
+/** The maximum number of objects that the warning about skipped objects names. */
 const NAMES_MAX = 20;
 
 export class ImportReport {
@@ -14,7 +14,7 @@ export class ImportReport {
   readonly conflicts: ObjectName[] = [];
   readonly droppedWork: ObjectName[] = [];
   readonly #onSkipped: ((object: ObjectName) => void) | undefined;
-  /** Without `onSkipped`: the number of skipped objects, and the first names. */
+  /** The number of skipped objects, and the names of the first few. They are collected only without `onSkipped`. */
   #skipped = 0;
   readonly #names: string[] = [];
   /** Skipped objects whose names are unknown: below feature level 8, a partly written page reports only a count. */
@@ -24,7 +24,7 @@ export class ImportReport {
     this.#onSkipped = onSkipped;
   }
 
-  /** Returns the number of objects that the page has written. */
+  /** Records the result of one page, and returns the number of objects that the page has written. */
   addPage(records: readonly EncodedRecord[], result: PageResult): number {
     const written = countWritten(result);
     this.imported += written;

@@ -1,8 +1,9 @@
 /**
- * Sends the operations of an import, also to the successors of a shard that is split meanwhile.
+ * Sends the requests of an import. If a shard is split meanwhile, they go to its successors, which are the child shards
+ * of the split.
  *
- * Invariant: a page is written once. Its parts go to the successors under the call id of the page, and the successors
- * have inherited the stored answers of their parent.
+ * Invariant: a page of records is written once. After a split, its records go to the successors under the page's
+ * original call id, and the successors have inherited the stored answers of their parent.
  */
 import { isOpError } from "../../errors.js";
 import type { PageResult } from "../../objects/imports.js";
@@ -19,7 +20,7 @@ export interface KeyedShards {
   shardOf(key: string): Promise<ShardId>;
 }
 
-/** Sends calls, all with one id. */
+/** Sends a call. All calls through one such function have the same call id. */
 export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
 
 export async function writePage(
@@ -48,7 +49,8 @@ export async function writePage(
       isUnsure = true;
     } catch (error) {
       if (!isOpError(error)) throw error;
-      // The parent has written the page, and its answer was lost. A shard that has the answer writes nothing.
+      // The parent shard had already written the page, and its answer was lost. Send the original page again to get the
+      // stored answer: a shard that has the answer writes nothing.
       if (error.code === "DL_ERR_CALL_ID_REUSED") return await storedAnswer(shards, child, write);
       throw isUnsure ? errorWithOutcome(error, "unknown") : error;
     }
@@ -70,8 +72,9 @@ async function storedAnswer(
 }
 
 /**
- * For the other operations of an import. An operation with a key goes to the key's successor. The rest only check
- * something against the definitions, which any successor can do.
+ * Wraps `operate` so that it retries on a child shard if the shard was split. An import uses it for everything except
+ * writing pages. An operation with a key goes to the child that has the key. The other operations only check something
+ * against the object definitions, which any child can do.
  */
 export function acrossSplits(shards: KeyedShards, operate: Operate): Operate {
   const across: Operate = async (shardId, name, argument) => {
@@ -99,7 +102,8 @@ async function byShard<Item extends { readonly key: string }>(
   { shardOf }: KeyedShards,
   items: readonly Item[],
 ): Promise<Map<ShardId, Item[]>> {
-  // All keys are looked up at the same moment. Otherwise a shard and its own successor could both get a part.
+  // All keys are looked up at the same moment. Otherwise, during a split, both a shard and its child could get some of
+  // the items.
   const shardIds = await Promise.all(items.map(({ key }) => shardOf(key)));
   const parts = new Map<ShardId, Item[]>(shardIds.map((shardId) => [shardId, []]));
   for (const [at, item] of items.entries()) parts.get(shardIds[at] ?? 0)?.push(item);

@@ -48,7 +48,10 @@ export async function inspectObject(
   };
 }
 
-/** A shard or host that does not answer is named in the report. Rejects only if no shard answers. */
+/**
+ * Collects the failing tasks of the shards, and the recent failures that their hosts remember. A shard or host that
+ * does not answer is named in the report. Rejects only if no shard answers.
+ */
 export async function findFailures(
   links: Links & { readonly successors?: Successors },
   operate: Operate,
@@ -113,7 +116,7 @@ function decoded({ args, caller, ...rest }: EncodedFailure): ObjectFailure {
   return { ...rest, ...(caller !== undefined && { caller }), ...(args !== undefined && { args: argumentsOf(args) }) };
 }
 
-/** A call may have failed because its arguments cannot be decoded. */
+/** Decodes the arguments of a call. If they are invalid, which may be why the call failed, it returns the raw bytes. */
 function argumentsOf(bytes: Uint8Array): readonly unknown[] {
   try {
     const args = decodeValue(bytes);

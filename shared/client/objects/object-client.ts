@@ -216,8 +216,8 @@ export interface ObjectClient {
 }
 
 /**
- * An `ObjectClient` with the change feed. `connect` and `open` return one, and `TestObjects` is one. It is a type of its
- * own, so that a mock or wrapper of `ObjectClient` need not have the feed.
+ * An `ObjectClient` with the change feed. `connect` and `open` return a `FeedClient`, and `TestObjects` implements it.
+ * It is a separate type, so that a mock or wrapper of `ObjectClient` need not have the feed.
  */
 export interface FeedClient extends ObjectClient {
   /**
@@ -250,11 +250,15 @@ export interface FeedClient extends ObjectClient {
 
   // The internal members are optional so that mocks need not have them. Every real client does.
 
-  /** Like `changes`, with all the fields of an export, and with marks. @internal */
+  /**
+   * Like `changes`, but each change has all the fields of an export, and a batch may have a `mark` for point-in-time
+   * recovery. @internal
+   */
   recordChanges?(options?: FeedOptions): AsyncGenerator<RecordBatch>;
 
   /**
-   * Sets this bound for the change log of each shard: 0 for no log, `true` for any bound. Resolves to the lowest bound.
+   * Sets the size limit of each shard's change log: 0 turns the log off, and `true` turns it on or keeps its current
+   * limit. Resolves to the lowest limit among the shards.
    * @internal
    */
   setChangeLog?(bound: number | true): Promise<number>;

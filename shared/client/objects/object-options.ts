@@ -27,12 +27,12 @@ export interface ClientFollowOptions extends FollowOptions<number | string> {
 
 const NAMES = ["idempotencyKey", "signal", "timeoutMs"];
 
-/** Node fires a timer with a longer delay immediately. */
+/** The longest delay that a Node timer supports. A timer with a longer delay fires immediately. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 
 /**
- * Throws DL_ERR_INVALID_ARGUMENT, even for an unknown option: with a misspelled `idempotencyKey`, a command could run
- * twice.
+ * Checks the options of a handle. Throws DL_ERR_INVALID_ARGUMENT, even for an unknown option: with a misspelled
+ * `idempotencyKey`, a command could run twice.
  */
 export function checkObjectOptions(options: ObjectOptions, names = NAMES): ObjectOptions {
   const { idempotencyKey, signal, timeoutMs } = optionsOf(options, "object", names);

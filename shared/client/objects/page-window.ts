@@ -7,7 +7,10 @@
 
 /** Bounds the memory of a transfer: 8 MiB, unless single rows or objects are larger than a page. */
 const PAGES_MAX = 32;
-/** After a request that took longer, a larger window could exceed the time limit of an attempt. */
+/**
+ * The window grows only after requests that were faster than this. With slower requests, a larger window could make an
+ * attempt exceed its time limit.
+ */
 const SLOW_MS = 500;
 
 export class PageWindow {
@@ -28,13 +31,14 @@ export class PageWindow {
     return Math.floor(this.#size);
   }
 
-  /** The part of the window that the open requests of `carry` do not use, in pages. */
+  /** How many more pages fit into the window, besides the requests that are in flight through `carry`. */
   get free(): number {
     return this.#size - this.#inFlight;
   }
 
   /**
-   * Measures a request that was just made. `movedBy` counts the pages of an answer, which may be fewer than `pages`.
+   * Awaits a request that was just sent, counts its `pages` as in flight, and adjusts the window by its latency.
+   * `movedBy` returns how many pages the answer actually had, which may be fewer than `pages`.
    */
   async carry<T>(pages: number, request: Promise<T>, movedBy: (answer: T) => number = () => pages): Promise<T> {
     const end = this.begin();
@@ -56,8 +60,8 @@ export class PageWindow {
       if (pages === 0 || tookMs === 0) return;
       this.#moved += pages;
       this.#shortestMs = Math.min(this.#shortestMs, tookMs);
-      // The new window is from half to four times what the link has carried during this request. So a window that was
-      // not used shrinks, because nothing shows that the link can carry it.
+      // The new window is between half and four times the pages that were transferred during this request. So a window
+      // that was not used shrinks, because nothing shows that the network can sustain it.
       const headroom = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
       const gain = Math.max(0.5, Math.min(4, 1 + 6 * headroom));
       this.#size = Math.max(1, Math.min(this.#max, gain * (this.#moved - movedBefore)));
@@ -65,19 +69,23 @@ export class PageWindow {
   }
 }
 
-/** All rows up to the key `upTo`, of a collection whose last appended key is `last`. */
+/** A page of a collection's rows. It covers the keys up to `upTo`, and `last` is the collection's last appended key. */
 interface RowPage {
   readonly rows: readonly (readonly [key: unknown, ...rest: unknown[]])[];
   readonly upTo: number;
   readonly last: number;
 }
 
-/** Guessed pages overlap a little, because a gap between them costs a whole round trip. */
+/**
+ * The distance between the start keys of prefetched pages, as a fraction of the keys that a page is expected to cover.
+ * The pages overlap a little, because a gap between them costs a whole round trip.
+ */
 const STRIDE = 0.95;
 
 /**
- * Reads ahead for one reader of a collection. Appended rows have consecutive keys, so the first keys of the next pages
- * can be guessed. Invariant: a guess that is wrong or fails only costs time, because the page is then read as usual.
+ * Prefetches pages of rows for one reader of a collection. Appended rows have consecutive keys, so the first keys of
+ * the next pages can be guessed. Invariant: a guess that is wrong or fails only costs time, because the page is then
+ * read as usual.
  *
  * A page's latency is measured until the reader takes it. So the window of a slow reader stays small, and its rows stay
  * fresh.
@@ -88,10 +96,14 @@ export class ReadAhead<Page extends RowPage> {
   /** The numbers of keys that the latest full pages have covered. */
   #spans: number[] = [];
 
-  /** Like `read(after)`. `after` must not decrease from call to call. */
+  /**
+   * Returns the same rows as `read(after)`, from a prefetched page if possible, and prefetches the next pages. `after`
+   * must not decrease from call to call.
+   */
   async page(after: number, read: (after: number) => Promise<Page>): Promise<Page> {
     const page = (await this.#guessed(after)) ?? this.#measured(after, this.#window.begin(), await read(after));
-    // A page that stayed here until more rows are appended would tell the reader an outdated end.
+    // At the end of the collection, drop the prefetched pages. If they stayed until more rows are appended, they would
+    // tell the reader an outdated last key.
     if (page.upTo >= page.last) this.#ahead = [];
     const stride = Math.ceil(STRIDE * Math.min(...this.#spans));
     // The page that the reader has now counts towards the window.
@@ -110,13 +122,16 @@ export class ReadAhead<Page extends RowPage> {
       const page = await guess.page;
       if (page === undefined || page.upTo <= after) continue;
       this.#measured(guess.after, guess.end, page);
-      // Strings come after all numbers.
+      // Drop the rows that the reader already has. Rows with string keys stay, because strings sort after all numbers.
       return { ...page, rows: page.rows.filter(([key]) => typeof key !== "number" || key > after) };
     }
     return undefined;
   }
 
-  /** The last page is short, and so says nothing about the link or about the size of rows. */
+  /**
+   * Records the latency and the key range of a page, and returns the page. The last page is not measured: it is short,
+   * and so says nothing about the network or about the size of rows.
+   */
   #measured(after: number, end: (pages: number) => void, page: Page): Page {
     if (page.upTo >= page.last) return page;
     end(1);

@@ -1,6 +1,7 @@
 /**
- * The three kinds of records in an import: an object, rows that come before it, and timers that come before it. A null,
- * as databases return it, means that the field is missing.
+ * The three kinds of records in an import: an object, separate rows of an object, and separate timers of an object.
+ * Separate rows and timers come before the record of their object. A null, as databases return it, means that the field
+ * is missing.
  */
 
 import { copyError, detailOf, isOpError } from "../../errors.js";
@@ -37,7 +38,10 @@ export function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null;
 }
 
-/** Checks the type and the key, so that `nameOf` works. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Returns the kind of a record. It also checks the type and the key, so that `nameOf` works for the record. Throws
+ * DL_ERR_INVALID_ARGUMENT.
+ */
 export function kindOf(record: ObjectRecord): RecordKind {
   const { type, key, state, collection, rows, timers } = Object(record);
   checkKey(key);

@@ -4,15 +4,18 @@ import { isConditional } from "../../objects/revision.js";
 import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
-/** A record, with the collections that have rows in it or whose number of separate rows it states. */
+/**
+ * An imported record that may replace an existing object. `covered` names the collections for which the import has
+ * rows, or for which the record states the number of separate rows.
+ */
 export interface Replacement {
   readonly record: EncodedRecord;
   readonly covered: readonly string[];
 }
 
 /**
- * Resolves to a warning for each record that drops pending work or empties a collection, and to undefined for the
- * others.
+ * Resolves to one item for each record: a warning if the record would drop unfinished effects or awaited replies, or
+ * would empty a collection, and otherwise undefined.
  */
 export async function lossesOf(
   operators: { readonly operate: Operate; readonly operateOnce?: Operate; readonly keepWork: boolean },

@@ -10,10 +10,10 @@ import { type DataRoute, follower } from "./data-calls.js";
 
 /** In whose name calls are sent, and what the hosts demand of them. */
 interface Sender {
-  /** Only a host or a web server may name a caller. */
+  /** The user in whose name the calls are made. Only a host or a web server may specify a caller. */
   readonly caller?: string | undefined;
   readonly needsSchema?: true;
-  /** A prefix for the type of each call. */
+  /** A prefix for the object type of each call, which tells hosts that a web server calls on behalf of a user. */
   readonly mark?: typeof BROWSER_MARK;
   readonly isFromServer?: true;
 }
@@ -27,7 +27,10 @@ interface Limit {
 
 /** How a command gets its call id. */
 interface CommandOptions extends Limit {
-  /** From an idempotency key (idempotency-key.ts). Without it the command gets the next number. */
+  /**
+   * The ids that are derived from an idempotency key (idempotency-key.ts). Without them, the command gets the client's
+   * next sequence number.
+   */
   readonly names?: { readonly client: string; readonly alias: string } | undefined;
 }
 
@@ -48,13 +51,14 @@ export class Route implements DataRoute {
     this.#isFromServer = sender.isFromServer;
   }
 
-  /** Makes all attempts of a call with one id. Without an id it cannot run a command. */
+  /** Sends a call, and uses the same call id for all its attempts. A call without an id cannot run a command. */
   send(shardId: ShardId, message: Message, id: CallId | undefined, limit: ClientCallOptions): Promise<ObjectAnswer> {
     return this.#shards.callObject(this.#callOf(shardId, message, id), limit);
   }
 
   #callOf(shardId: ShardId, { type, key, name, args }: Message, id: CallId | undefined): ObjectCall {
-    // No spread: in Node 20 each `{ ...call, id }` has a hidden class of its own, which slows down all its readers.
+    // Spread syntax is avoided: in Node 20 each `{ ...call, id }` gets a new hidden class, which slows down all code
+    // that reads these objects.
     return {
       shardId,
       type: this.#mark + type,
@@ -108,7 +112,7 @@ function limitOf(timeoutMs: number, signal: AbortSignal | undefined): ClientCall
   return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
 }
 
-/** The parts of an `ObjectClient` that browsers use. */
+/** The parts of an `ObjectClient` that the gateway for browser clients uses. */
 export interface BrowserLinks {
   readonly shards: ShardClient;
   readonly timeoutMs: number;
@@ -116,8 +120,9 @@ export interface BrowserLinks {
 }
 
 /**
- * Calls the hosts in the name of the user of a browser. Every call and watch has `BROWSER_MARK` before its type: a host
- * of version 0.2 would ignore the named caller and run the call as the web server, but it knows no such type.
+ * Returns a route that calls the hosts in the name of a browser's user. The object type of every call and watch is
+ * prefixed with `BROWSER_MARK`. A host of version 0.2 would ignore the named caller and run the call with the web
+ * server's permissions, but it rejects the prefixed type as unknown.
  */
 export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
   const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK });
@@ -127,7 +132,7 @@ export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserL
   };
 }
 
-/** The route of `object(type, key, { caller })`. */
+/** Returns the route for `object(type, key, { caller })`, with which server code calls in the name of a user. */
 export function routeFor(caller: string, shards: Shards, timeoutMs: number): Route {
   return new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK, isFromServer: true });
 }

@@ -1,4 +1,8 @@
-/** The rows of collections in an export and an import. The rows of a large collection come before their object. */
+/**
+ * Exports and imports the rows of collections. The rows of a large collection are in separate records, which come
+ * before the record of their object. An import can stage rows, which means to send them to the shard ahead of their
+ * object.
+ */
 
 import { isOpError, OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
@@ -22,17 +26,27 @@ import { PageWindow, ReadAhead } from "./page-window.js";
 import { isGiven, leftOver, nameOf, type Warn, wrongCount } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
-/** Memory for the rows that wait for their objects, and the overhead of one row besides its key and value. */
+/**
+ * The memory limit for imported rows that wait in the client for their object's record, and the memory overhead of one
+ * row besides its key and value.
+ */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 const ROW_BYTES = 200;
-/** Collections that are staged at the same time, so that their entries share writes to the disk. */
+/**
+ * How many collections are staged (sent ahead of their objects) concurrently, so that their log entries share disk
+ * writes.
+ */
 const CONCURRENT_STAGES = 32;
-/** Pages in one staged part. With a last row of 1 MiB, they still fit into a log entry. */
+/**
+ * The maximum number of pages in one request that stages rows. Even with a last row of 1 MiB, they fit into a log
+ * entry.
+ */
 const PART_PAGES_MAX = 10;
 
 /**
- * Yields the records of one object. The last record counts the content of the earlier records, because the object may
- * change while it is read.
+ * Yields the export records of one object: its separate timers and rows first, and then the object itself. The last
+ * record states how many timers and rows were actually exported before it, because the object may change while it is
+ * read.
  */
 export async function* recordsOf(
   operate: Operate,
@@ -67,9 +81,9 @@ export async function* recordsOf(
 }
 
 /**
- * Yields the pages of a large collection. Only the rows up to `last` have keys that can be guessed. Guessed pages
- * overlap, so the rows are divided into pages again where a host would divide them, and the records of an export do not
- * depend on the network.
+ * Yields the rows of a large collection in pages. It prefetches pages by guessing their keys, which works only up to
+ * `last`, the last appended key. Prefetched pages overlap, so the rows are divided into pages again where a host would
+ * divide them. The records of an export therefore do not depend on the network.
  */
 async function* readRows(read: (after: RowKey | undefined) => Promise<readonly EncodedRow[]>, last: number) {
   const numbered = async (after: number) => {
@@ -102,14 +116,14 @@ interface Target {
   readonly key: string;
 }
 
-/** The rows of one collection, until the record of their object comes. */
+/** The imported rows of one collection, which are collected until the record of their object is read. */
 interface Gathered extends Target {
   readonly name: string;
   /** The location of its first record in the input. */
   readonly place: string;
   readonly keys: Fingerprints;
   checksum: number;
-  /** The rows that are not staged, and their size in a page. */
+  /** The rows that have not been sent to the shard yet, and their encoded size. */
   rows: EncodedRow[];
   bytes: number;
   staged: { readonly id: string; parts: number } | undefined;
@@ -120,33 +134,37 @@ export interface ImportedRows {
   readonly collections: readonly EncodedCollection[];
   /** The collections that have rows, or whose number of separate rows the record states. */
   readonly covered: readonly string[];
-  /** Does not depend on the order of the rows, or on the records that they came in. */
+  /** The checksum of all rows. It does not depend on their order, or on how they were divided into records. */
   readonly checksum: number;
   readonly hasSeparate: boolean;
 }
 
-/** What a shard says about the name of a collection. */
+/** A shard's answer to whether it accepts rows for a collection of a given name. */
 interface Acceptance {
-  /** Undefined if the definition has the collection. */
+  /** The shard's error if the object definition does not declare the collection, and otherwise undefined. */
   readonly refusal: OpError | undefined;
-  /** The shard can store it, if necessary as a retired collection. */
+  /** True if the shard can store the rows, if necessary as a collection that the definition no longer declares. */
   readonly isStorable: boolean;
 }
 
 /**
- * The rows of one pass over the records of an import. Those in separate records wait here and travel with their object,
- * because staging costs a log entry. They are staged only if they fill the window or their memory limit.
+ * Collects the rows during one pass over the records of an import. Rows from separate records wait in memory and are
+ * sent together with their object, because staging them (sending them ahead) costs a log entry. They are staged only if
+ * they fill the transfer window or exceed the memory limit.
  */
 export class RowImport {
   readonly #operate: Operate;
   readonly #writes: boolean;
   readonly #warn: Warn;
-  /** By object and collection. */
+  /** The rows whose object's record has not been read yet, by object and then by collection. */
   readonly #ahead = new Map<string, Map<string, Gathered>>();
   /** The collections that have rows in memory. */
   readonly #held = new Set<Gathered>();
   #heldBytes = 0;
-  /** A shard ignores a part that overtakes another one. So a whole window travels as one part. */
+  /**
+   * Limits the size of one request that stages rows. A whole window is sent as one request, because a shard ignores a
+   * staged part that overtakes an earlier part.
+   */
   readonly #window = new PageWindow(PART_PAGES_MAX, 3);
   readonly #acceptances = new Map<string, Acceptance>();
   /** The versions of rows that a shard has accepted for a type. */
@@ -236,7 +254,10 @@ export class RowImport {
     return gathered;
   }
 
-  /** A row that an earlier record has with the same value loses nothing, and counts once. */
+  /**
+   * Adds rows to a collection. A row that an earlier record already had with the same value is harmless, and counts
+   * once.
+   */
   async #add(gathered: Gathered, given: unknown): Promise<void> {
     const what = `${gathered.name} of ${nameOf(gathered)}`;
     for (const row of encodeRows(given, what)) {
@@ -299,10 +320,11 @@ export class RowImport {
     for (const { rows, bytes } of partsOf(this.#take(gathered), this.#window)) {
       gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
       const { id, parts: part } = gathered.staged;
-      // The object's record decides whether a collection that the definition lacks is accepted. Hosts ignore `key`, but
-      // after a split the client uses it to find the shard that needs the rows (import-route.ts).
+      // `isRetired` makes the shard accept even a collection that the definition lacks, because that is decided later,
+      // with the object's record. Hosts ignore `key`, but after a split the client uses it to find the shard that needs
+      // the rows (import-route.ts).
       const staged = { type, key, collection, id, part, rows, isRetired: true as const };
-      // A short part says nothing about the link's bandwidth.
+      // Count only whole pages, because a small request says nothing about the bandwidth.
       await this.#window.carry(Math.floor(bytes / PAGE.bytes), this.#operate(shardId, "stage", staged));
       gathered.staged.parts += 1;
     }
@@ -326,7 +348,8 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
 }
 
 /**
- * A part may exceed the window by a page, so that the rows which have just filled the window leave no small remainder.
+ * Divides rows into the parts in which they are sent ahead to the shard. A part may exceed the window by a page, so
+ * that the rows which have just filled the window leave no small remainder.
  */
 function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
   let start = 0;

@@ -1,6 +1,7 @@
 /**
- * Reads the pages of one shard for one loop of the change feed. When a page does not reach the end of the log, it first
- * collects the backlog: the items that remain, without repetitions. It then asks for their values.
+ * Reads the change log of one shard, page by page, for one reader of the change feed. An item of the log says what has
+ * changed, without the value. When a page does not reach the end of the log, the reader is behind. It then first
+ * collects a backlog: the remaining items, without duplicates. Afterwards it asks for their values.
  *
  * Invariants: the items of each object are delivered in log order. Each page begins with the oldest item, so the position
  * advances. The position never passes an undelivered item, so the backlog can be dropped at any time.
@@ -18,7 +19,10 @@ import {
 } from "../../objects/feed-backlog.js";
 import type { EncodedChange } from "../../objects/operations.js";
 
-/** The limits of one request. Within them, it has twice as many items as the previous page delivered. */
+/**
+ * The limits of one request for the values of backlog items. Within these limits, a request has twice as many items as
+ * the previous page delivered.
+ */
 const PART = { itemsMin: 64, itemsMax: 2_000, chars: 128 * 1024 };
 /** Approximate size of the fields that every change repeats besides its state. */
 const CHANGE_BYTES = 64;
@@ -36,7 +40,10 @@ export class ShardFeed {
     this.#request = request;
   }
 
-  /** `from` is the position of the previous page. `backlogBytesMax` bounds the heap that a new backlog takes. */
+  /**
+   * Reads the next page of changes. `from` is the position that the previous page returned. `backlogBytesMax` limits
+   * the heap that a new backlog takes.
+   */
   async read(from: Uint8Array | undefined, backlogBytesMax: number): Promise<SizedPage> {
     let position = from;
     if (this.#unread !== undefined) {
@@ -59,8 +66,9 @@ export class ShardFeed {
   }
 
   /**
-   * A mark needs one page with everything that is outstanding. So pages grow if writers have filled another page while
-   * a backlog was delivered, and shrink again when most of their space is unused.
+   * Discards the finished backlog, adjusts the page size, and returns the page. A point in time can be recovered (a
+   * mark) only if a single page delivers all outstanding changes. So pages grow if writers have filled another page
+   * while a backlog was delivered, and shrink again when most of their space is unused.
    */
   #endBacklog(page: SizedPage): SizedPage {
     if (this.#backlog !== undefined && page.unread !== undefined) {
@@ -84,7 +92,7 @@ interface Entry {
 }
 
 class Backlog {
-  /** In log order. */
+  /** The undelivered items, in log order. */
   readonly #entries: Set<Entry>;
   readonly #end: number;
   #requested: readonly Entry[] = [];
@@ -97,8 +105,8 @@ class Backlog {
   }
 
   /**
-   * Every change repeats the state of its object, so with large states it is better to deliver an object's rows
-   * together. Otherwise log order is better, because a reader that restarts then repeats nothing.
+   * Makes later requests ask for all items of an object together. Every change repeats the state of its object, so this
+   * is better for large states. Otherwise log order is better, because a reader that restarts then repeats nothing.
    */
   groupByObject(): void {
     if (this.#isGrouped) return;

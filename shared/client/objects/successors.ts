@@ -1,19 +1,19 @@
 /**
- * Lets work on a whole shard continue when that shard is split. A split shard rejects such work, and the shards that
- * have its slots take it over. They have its keys, rows and task ids, so a position in the parent is valid in each of
- * them.
+ * Lets a request that addresses a whole shard, such as a listing or an export, continue when that shard is split. The
+ * split shard rejects the request, and its successors, the child shards that now have its slots, take over. They
+ * inherit its keys, rows and task ids, so a paging position in the parent is valid in each successor.
  */
 import { hasReason } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import type { PageWindow } from "./page-window.js";
 
 /**
- * Takes the error of a request to a shard. If the shard was split, resolves to those that have its slots now, in the
- * order of the slots. Otherwise rejects with that error.
+ * Handles the error of a request to a shard. If the shard was split, it resolves to the shards that now have its slots,
+ * in the order of the slots. Otherwise it rejects with that error.
  */
 export type Successors = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
 
-/** For shards that no master splits. */
+/** The `Successors` function for shards that are never split. It always rethrows the error. */
 export const NO_SUCCESSORS: Successors = (_, error) => Promise.reject(error);
 
 export function wasSplit(error: unknown): boolean {
@@ -40,7 +40,10 @@ export interface Paged<Page, Position> {
   readonly next: Position | undefined;
 }
 
-/** Yields the pages of one shard after the other, each from `first` on. */
+/**
+ * Yields all pages of each shard, one shard after the other, starting at the position `first` in each shard. If a shard
+ * is split, it continues with the successors.
+ */
 export async function* pagesOfEach<Page, Position>(
   successors: Successors,
   shardIds: readonly ShardId[],
@@ -64,15 +67,16 @@ export async function* pagesOfEach<Page, Position>(
 }
 
 /**
- * The number of shards that are read concurrently, and of the answers that each may buffer. Most shards end with an
- * empty answer.
+ * The number of shards that are read concurrently, and the number of answers that are prefetched for each shard. The
+ * last answer of most shards is empty.
  */
 export const SHARDS_AHEAD = 4;
 const ANSWERS_AHEAD = 2;
 
 /**
- * Yields the same pages as `pagesOfEach`, in the same order, but asks for the next ones early: in this shard, and in
- * the following ones. With a window of one page it reads nothing ahead. An error is thrown when its page is due.
+ * Yields the same pages as `pagesOfEach`, in the same order, but prefetches the next pages of the current shard and of
+ * the following shards. With a window of one page it prefetches nothing. The error of a prefetched page is thrown only
+ * when the reader reaches that page.
  */
 export async function* pagesReadAhead<Page, Position>(
   successors: Successors,

@@ -1,4 +1,7 @@
-/** The timers in an export and an import. If an object has many, most of them come before it, in records of their own. */
+/**
+ * Exports and imports the timers of objects. If an object has many timers, most of them are in separate records, which
+ * come before the object's record.
+ */
 import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { countOf, optionsOf } from "../../objects/collection.js";
@@ -30,7 +33,7 @@ export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectR
   return { ...(expiry && { expireAt: expiry.time }), ...(timers.length > 0 && { timers }) };
 }
 
-/** Yields the timers of an object that its own record lacks. */
+/** Yields separate export records for the timers of an object that did not fit into the object's record. */
 export async function* timerRecords(
   operate: Operate,
   shardId: ShardId,
@@ -45,17 +48,17 @@ export async function* timerRecords(
 /** The timers of one object. */
 export interface ImportedTimers {
   readonly pages: EncodedTimer[][];
-  /** Does not depend on their order, or on the records that they came in. */
+  /** The checksum of all timers. It does not depend on their order, or on how they were divided into records. */
   readonly checksum: number;
   readonly hasSeparate: boolean;
 }
 
-/** The timers of one pass over the records of an import. */
+/** Collects and checks the timers during one pass over the records of an import. */
 export class TimerImport {
   readonly #operate: Operate;
   /** Timers that wait for their object, with the location of the first one in the input. */
   readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
-  /** The commands that a shard has accepted. */
+  /** The kinds of timers (by shard, type, version and command) that a shard has already checked and accepted. */
   readonly #accepted = new Set<string>();
 
   constructor(operate: Operate) {
@@ -73,7 +76,7 @@ export class TimerImport {
     this.#ahead.set(what, ahead);
   }
 
-  /** All timers of an object's record, with those that came before it. */
+  /** Returns all timers of an object: those in its record, and those in separate records before it. */
   async timersOf(shardId: ShardId, record: ObjectRecord): Promise<ImportedTimers> {
     if (this.#ahead.size === 0 && !isGiven(record.timers ?? record.separateTimers ?? record.expireAt)) {
       return { pages: [], checksum: 0, hasSeparate: false };
@@ -112,7 +115,10 @@ export class TimerImport {
   }
 }
 
-/** A null, as databases return it, means that the field is missing. */
+/**
+ * Encodes the timers of a record, and its expiry as a timer with an empty name. A null, as databases return it, means
+ * that the field is missing.
+ */
 function encodeTimers(record: ObjectRecord): EncodedTimer[] {
   const what = nameOf(record);
   const timers = record.timers ?? [];

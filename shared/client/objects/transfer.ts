@@ -34,11 +34,14 @@ import { checkProvenance, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
 
-/** Upper bound of the names and numbers of an encoded record. */
+/** An upper bound on the bytes that field names and numbers add to an encoded record. */
 const RECORD_BYTES = 64;
-/** Further warnings of an import are only counted. */
+/** The maximum number of warnings that an import reports. Further warnings are only counted. */
 const WARNINGS_MAX = 20;
-/** Memory for the records that are written last, and the overhead of one record besides its content. */
+/**
+ * The memory limit for the records that an import postpones to its end (`#postponed`), and the memory overhead of one
+ * record besides its content.
+ */
 const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
 const ENTRY_BYTES = 600;
 const HELD_BACK = "imported timers, alarms and expiries may be held back until you repeat the import and it finishes";
@@ -53,8 +56,8 @@ export interface ImportOptions {
   /** Overwrites objects that exist. Default false. */
   readonly replace?: boolean;
   /**
-   * A record with `ifRevision` updates its object, which keeps its unfinished effects and the replies that it awaits. Needs
-   * feature level 8. Default false: that work is dropped.
+   * If true, a record with `ifRevision` updates its object, which keeps its unfinished effects and the replies that it
+   * awaits. Needs feature level 8. Default false: these effects and replies are dropped.
    */
   readonly keepWork?: boolean;
   /** Makes all checks and writes nothing, so both counts are 0. Default false. */
@@ -121,9 +124,10 @@ export function withRevisions(operate: Operate): Operate {
 }
 
 /**
- * Only an answer says where the next one begins, so a request asks for all pages that fit into the window. `window`
- * counts pages by their records. Pages of small objects do not show that the link can carry as many pages of large
- * objects, so bytes have a window of their own.
+ * Returns a function that reads the next export records of a shard. The key at which a request starts is known only
+ * from the previous answer, so one request asks for all pages that fit into the window. `window` measures pages by
+ * their number of records. A second window measures bytes, because fast pages of small objects do not show that the
+ * network can transfer as many pages of large objects.
  */
 function recordReader(operate: Operate, window: PageWindow) {
   const byBytes = new PageWindow();
@@ -133,11 +137,12 @@ function recordReader(operate: Operate, window: PageWindow) {
   let heaviest = 0;
   const pagesIn = (records: readonly EncodedRecord[]): number => {
     heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
-    // An answer has at least one object, however large. Unless the link can carry several, shards are read one by one.
+    // An answer has at least one object, however large. Unless the byte window fits several such objects, keep the
+    // record window small, so that the shards are read one by one.
     return byBytes.size < SHARDS_AHEAD * heaviest ? 1 / SHARDS_AHEAD : Math.max(1, records.length / PAGE.records);
   };
   return (shardId: ShardId, type: string, after: string | undefined) => {
-    // While the window is full, a shard that is read ahead gets only a part of a page.
+    // While the windows are full, a request that prefetches from a later shard asks only for a part of a page.
     const [pages, weight] = [freeIn(window, 1), freeIn(byBytes, 1 / 4)];
     const limits = { records: Math.floor(pages * PAGE.records), bytes: Math.floor(weight * PAGE.bytes) };
     const page = { type, after, exact: true, withStamps: true, ...limits };
@@ -171,8 +176,9 @@ interface Page {
 }
 
 /**
- * An array is checked completely before anything is written. Other sources can be read only once, so each record is
- * checked when it is read. An error names its record, and how many objects were written before it.
+ * Imports the records. An array is checked completely before anything is written. Other sources can be read only once,
+ * so each record is checked when it is read. An error names its record, and says how many objects were written before
+ * it.
  */
 export async function importRecords(
   records: Records,
@@ -206,7 +212,10 @@ export interface ImportTarget {
   readonly operate: Operate;
   /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
   readonly operateOnce?: Operate;
-  /** Without it the import works as it does below feature level 8, and gives no warning about that. */
+  /**
+   * Access to all shards, for suspending the timers of imported objects (import-hold.ts). Without it, the import works
+   * as it does below feature level 8, and gives no warning about that.
+   */
   readonly keyspace?: ImportKeyspace;
   /** The time of the hosts, for the warning about objects that have expired. */
   readonly time?: () => number;
@@ -220,7 +229,10 @@ interface PassParts extends ImportTarget {
   readonly onSkipped: ImportOptions["onSkipped"];
   /** Gets the warnings that only the writing pass can give. */
   readonly onResultWarning: (text: string) => void;
-  /** Undefined if an earlier pass has checked all records, and has given the warnings. */
+  /**
+   * Gets the warnings about records. Undefined if an earlier pass has already checked all records and given these
+   * warnings.
+   */
   readonly onWarning: ((text: string) => void) | undefined;
 }
 
@@ -239,24 +251,27 @@ class Pass {
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
-  /** Objects that lose rows. They are written last, because their rows may still come, which fails the import. */
+  /**
+   * Objects whose replacement would delete existing rows. They are written last, because the missing rows may still
+   * appear later in the input, which fails the import.
+   */
   readonly #postponed: Page = { entries: [], bytes: 0 };
   #looksForLosses: boolean;
   readonly #warned = new Set<string>();
   #untold = 0;
   #total = 0;
   readonly #report: ImportReport;
-  /** Undefined until the first object is read. */
+  /** Suspends imported timers until the import ends (import-hold.ts). Undefined until the first object is read. */
   #hold: ImportHold | undefined;
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
   /**
-   * Objects without `ifRevision` are released at the end. These two fields hold their shards, and the objects with
-   * `ifRevision`.
+   * When the import ends, it releases the suspended timers of the objects without `ifRevision`. `#shardIds` has the
+   * shards of those objects, and `#corrected` has the objects with `ifRevision`, which are not released.
    */
   readonly #shardIds = new Set<ShardId>();
   readonly #corrected = new Fingerprints();
-  /** An object without `ifRevision` has had a timer, an alarm or an expiry. */
+  /** True once an object without `ifRevision` has had a timer, an alarm or an expiry. */
   #hasTimers = false;
   readonly #window = new PageWindow();
   /** The page that each shard is writing. These promises never reject. */
@@ -264,7 +279,10 @@ class Pass {
   #sent = 0;
   /** The errors of pages, in the order of sending. `unsure` counts the records that may have been written anyway. */
   readonly #failures: { readonly at: number; readonly error: unknown; readonly unsure: number }[] = [];
-  /** Set before the error is known, because the search for a wrong record takes time. */
+  /**
+   * True once a page has failed. It is set before the error is in `#failures`, because finding the invalid record in
+   * the page takes time.
+   */
   #hasFailed = false;
 
   constructor(parts: PassParts) {
@@ -294,7 +312,7 @@ class Pass {
       await this.#release();
     } catch (error) {
       await Promise.all(this.#writing.values());
-      // The records of a page come before the record that was just read.
+      // Report the error of a failed page first, because its records come before the record that was just read.
       throw this.#withCount(this.#failures[0]?.error ?? error);
     } finally {
       if (this.#untold > 0) this.#parts.onWarning?.(`the import has ${this.#untold} further warnings`);
@@ -309,13 +327,17 @@ class Pass {
     };
   }
 
-  /** Begins the hold at the first object, and warns about what the feature level cannot do for this object. */
+  /**
+   * Sets up the suspension of imported timers (import-hold.ts) at the first object. It also warns if this object needs
+   * something that the deployment's feature level does not support.
+   */
   async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
     const { keyspace, operate, writes, keepWork, replace } = this.#parts;
     if (keyspace === undefined) return;
     const isCorrection = isConditional(record);
     const hasTimers = !isCorrection && (record.wakeAt ?? record.timers) !== undefined;
-    // A deployment that has just been created may have reached its level since the first object.
+    // Check for support again at the first object with timers. A deployment that has just been created may have raised
+    // its feature level since the first object.
     const begins = this.#hold === undefined || (!this.#hold.isSupported && hasTimers && !this.#hasTimers);
     this.#hold ??= new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
     if (begins) await this.#hold.begin(writes);
@@ -352,7 +374,10 @@ class Pass {
     }
   };
 
-  /** Undefined for a record with rows or timers, which wait for their object. */
+  /**
+   * Checks a record, and returns the object to write. Returns undefined for a record that has only rows or timers,
+   * which are kept until the record of their object is read.
+   */
   async #read(given: ObjectRecord, place: string): Promise<Entry | undefined> {
     const kind = kindOf(given);
     const shardId = await this.#parts.shardOf(given.key);
@@ -396,7 +421,10 @@ class Pass {
     return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
   }
 
-  /** `parts` is the checksum of the object's rows and timers. Its lowest bit says whether some came separately. */
+  /**
+   * Warns or throws if an object occurs twice with different content. `parts` is the checksum of the object's rows and
+   * timers. Its lowest bit says whether some of them came in separate records.
+   */
   #checkRepeat(what: string, place: string, checksum: number, parts: number): void {
     const [earlier = checksum, earlierParts = parts] = this.#objects.add(what, [checksum, parts]) ?? [];
     const hasOtherParts = parts >> 1 !== earlierParts >> 1;
@@ -407,7 +435,10 @@ class Pass {
       this.#warn(place, `${what} occurs twice with different content, and only one is kept`);
   }
 
-  /** An index function may throw for any state, so a host must check each record of such a type. */
+  /**
+   * True if a pass that only checks must still send this record to a host. That is so if its type has an index, because
+   * an index function may throw for any state, or if the record may delete existing data.
+   */
   async #needsHost({ shardId, record }: Entry): Promise<boolean> {
     const { indexes = [] } = await this.#statusOf(shardId);
     return indexes.some(({ type }) => type === record.type) || (await this.#mayHaveLosses(shardId, record));
@@ -415,7 +446,8 @@ class Pass {
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
     if (!this.#looksForLosses || !(this.#parts.replace || isConditional(record))) return false;
-    // Asking about each page costs a round trip. A reply that has arrived counts among the messages.
+    // Consult the shard's cached status first, because asking what each page would delete costs a round trip. A reply
+    // that has arrived is counted in `messages`.
     const { rows, effects, awaitingReplies, messages } = await this.#statusOf(shardId);
     return (rows ?? effects ?? awaitingReplies) !== undefined || messages > 0;
   }
@@ -426,7 +458,10 @@ class Pass {
     return status;
   }
 
-  /** Only a host knows whether its module has the type, the version and an alarm. */
+  /**
+   * Lets a host check the records without writing them. Only a host knows whether the application's module defines the
+   * type, the version and an alarm.
+   */
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const { operate, operateOnce = operate } = this.#parts;
     try {
@@ -441,9 +476,11 @@ class Pass {
   }
 
   /**
-   * A page ends before it exceeds its size, so only a single large object is larger. The result for an object is known
-   * only if it has a page of its own. That result decides whether it gets its further timers, or is named as a
-   * conflict.
+   * Adds an object to its shard's next page. A page is sent before it would exceed the size limit, so only a page with
+   * a single large object is larger.
+   *
+   * An object with `ifRevision` or with further pages of timers is sent alone, because only then is its individual
+   * result known. That result decides whether the object gets its further timers, or is reported as a conflict.
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
@@ -470,7 +507,10 @@ class Pass {
     for (const { error } of this.#failures) throw error;
   }
 
-  /** Resolves when the shard's open page has been sent. */
+  /**
+   * Sends the page that was collected for the shard. Resolves when the page has been sent, without waiting for its
+   * answer.
+   */
   async #flush(shardId: ShardId): Promise<void> {
     const { entries: all = [] } = this.#pages.get(shardId) ?? {};
     this.#pages.delete(shardId);
@@ -502,7 +542,9 @@ class Pass {
         entries.map((entry) => entry.record),
         result,
       );
-      // An interrupted run may have left a held object without some pages, and its shard knows which.
+      // If the shard reports a result for each record, send the remaining timers even for a skipped object. An
+      // interrupted run may have left the object with suspended timers and missing pages, and the shard knows which
+      // pages are missing.
       const isHeld = typeof result !== "number" && !isConditional(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;
@@ -521,7 +563,10 @@ class Pass {
     }
   }
 
-  /** False if postponing is not needed, or the memory for it is used up. */
+  /**
+   * Keeps the object, to write it at the end of the import. Returns false if this pass writes nothing, or if the memory
+   * for postponed objects is used up.
+   */
   #postpone(entry: Entry): boolean {
     if (!this.#parts.writes || this.#postponed.bytes > POSTPONED_BYTES_MAX) return false;
     this.#postponed.entries.push(entry);
@@ -543,7 +588,10 @@ class Pass {
     }
   }
 
-  /** A host rejects a page as a whole, at its first invalid record. */
+  /**
+   * Finds the invalid record of a rejected page by checking its records one by one. A host rejects a page as a whole,
+   * at its first invalid record.
+   */
   async #firstRefused(entries: readonly Entry[]): Promise<Entry | undefined> {
     for (const entry of entries) {
       const error = await this.#askShard(entry.shardId, [entry.record]).catch((thrown: unknown) => thrown);
@@ -571,7 +619,10 @@ class Pass {
   }
 }
 
-/** Makes the checks that need no definition. A null, as databases return it, means that the field is missing. */
+/**
+ * Encodes the record of an object, and makes the checks that do not need the object's definition. A null, as databases
+ * return it, means that the field is missing.
+ */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
   const what = nameOf(given);
@@ -588,8 +639,8 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${shown(wakeAt)}, expected a number of milliseconds since 1970`);
   }
-  // Here null does not count as missing: jq produces it from an export without revisions, and `replace` would then
-  // overwrite.
+  // For `ifRevision`, null does not count as missing. jq produces null from an export without revisions, and `replace`
+  // would then overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkProvenance(

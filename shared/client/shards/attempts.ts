@@ -1,9 +1,10 @@
 /**
- * The attempts of one call of a ShardClient: rounds over the hosts of a shard, with a pause after each round. A silent
- * host is skipped. An attempt for a host that this client cannot reach is forwarded by another host.
+ * Retries one call of a ShardClient. An attempt is one try on one host, and a round is one pass over the hosts of the
+ * shard. There is a pause after each round. A silent host is skipped. An attempt for a host that this client cannot
+ * reach is forwarded by another host.
  *
- * Every call passes through here, and under overload most of them are rejected. So the steps are callbacks: creating or
- * throwing an error costs more than a whole call.
+ * Every call passes through here, and under overload most calls are rejected. So the code uses callbacks instead of
+ * exceptions: creating or throwing an error costs more than a whole call.
  */
 
 import { backoffMs } from "../../backoff.js";
@@ -23,40 +24,46 @@ import type { MethodName, QuickMethods } from "./quick-methods.js";
 import type { Retries } from "./retries.js";
 
 /**
- * Pause after a "busy" answer. Doubles after each one, with up to as much again at random: clients that retry at the
- * same time would keep the shard busy.
+ * The first pause after a "busy" answer. It doubles after each further "busy" answer, and up to 100 % of jitter is
+ * added, because clients that retry at the same time would keep the shard busy.
  */
 const BUSY_PAUSE_MS = 50;
-/** After a "busy" answer, only every fourth round also tries the other hosts, in case only the first host is busy. */
+/**
+ * After a "busy" answer, retries go to the first host. Only every fourth round of retries also tries the other hosts,
+ * in case only the first host is busy.
+ */
 const BUSY_ROUNDS = 4;
 
 export interface Attempt<T> {
-  /** Returns a promise, or ends through `settler`. Never throws. */
+  /** Makes one attempt on `host`. It either returns a promise, or passes the result to `settler`. It never throws. */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
    * Makes the call on the host at `address`, through `forwarder`. Omitted for calls that a host without a
    * replica forwards by itself.
    */
   forward?(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<T>;
-  /** Returns the shard for the next round. Default: the same one. */
+  /** Returns the shard to call before the hosts are tried again. Default: the shard stays the same. */
   locate?(): ShardId;
   again(error: OpError): boolean;
   onAnswer?(answer: T): void;
   onError?(address: string, error: unknown): void;
   /** Turns the error of the last attempt into the error of the whole call. */
   explain?(error: unknown): unknown;
-  /** True if the error depends on the answers to abandoned attempts, which hosts send at the call's deadline. */
+  /**
+   * True if the final error depends on the answers to abandoned attempts. Hosts send these answers at the call's
+   * deadline, so the call then waits slightly longer.
+   */
   awaitsLateAnswers?(): boolean;
-  /** False for a host that is skipped in this round. */
+  /** Returns false for a host that must be skipped in this pass over the hosts. */
   allows?(address: string): boolean;
   /** True for a host that must answer a ping before it gets the call. */
   needsCheck?(address: string): boolean;
   /**
-   * The application code that the call runs on the host that receives it. Omitted for proposals: every replica applies
-   * them, so repeating a proposal blocks no further host.
+   * The application method that the call runs on the host that receives it, and that may block this host. It is omitted
+   * for proposals: every replica applies them, so repeating a proposal blocks no further host.
    */
   readonly method?: MethodName | undefined;
-  /** Default: the leader first. */
+  /** Which replica is tried first. Default: the leader. */
   readonly from?: ReadFrom;
   /** Share of the remaining time that one host gets while there are others to try. Default 1. */
   readonly share?: number;
@@ -84,14 +91,17 @@ export interface Hosts {
   onAnswer(shardId: ShardId, address: string, from: ReadFrom): void;
   onUnreachable(address: string): void;
   onTimeout(shardId: ShardId, address: string): void;
-  /** No host served the shard, so its addresses may be outdated. */
+  /** Drops the cached addresses of the shard. It is called when no host served the shard, so they may be outdated. */
   forget(shardId: ShardId): void;
   readonly retries: Retries;
   readonly quickMethods: QuickMethods;
   readonly overloaded: OverloadedShards;
 }
 
-/** As a `Settler`, it receives the result of the attempt in flight. */
+/**
+ * Runs the attempts of one call until it succeeds or fails. As a `Settler`, it receives the result of the attempt in
+ * flight.
+ */
 export class Attempts<T> implements Settler<T>, RepeatableCall {
   readonly #hosts: Hosts;
   readonly #epoch: number;
@@ -101,7 +111,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   readonly #from: ReadFrom;
   /** Receives the result of the whole call. */
   #caller: Settler<T> | undefined;
-  /** The attempt in flight: the hosts of its round, and the position of its host. */
+  /** The hosts of the current round, and the index of the host that has the attempt in flight. */
   #asked: readonly HostClient[] = NONE;
   #position = 0;
   #isForwarded = false;
@@ -115,17 +125,20 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   #timeoutMs = 0;
   /** An attempt kept waiting on a silent host instead of moving on, because its own code may have blocked that host. */
   #wasHeld = false;
-  /** See `BlockingCall.isSuspect`. */
+  /** True if a host became unresponsive during an earlier attempt, so this call may have blocked it (hosts/fate.ts). */
   #isSuspect = false;
   /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access or is too old. */
   #isBusy = false;
   #isDenied = false;
   /** Hosts that were not reached in this round. */
   #unreached = 0;
-  /** A host's rejection of an object that is too new, and whether another host of this round may serve it later. */
+  /**
+   * `#tooNew`: a host's error that the object's version is newer than the host's code. `#mayBeServed`: another host in
+   * this round has failed only temporarily, so it may serve the call later.
+   */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
-  /** A rejection for overload that makes the current round the last. */
+  /** An overload error that makes the current round of attempts the last round. */
   #overload: OpError | undefined;
   /** A host has rejected an attempt for overload. */
   #wasOverloaded = false;
@@ -173,8 +186,9 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   }
 
   /**
-   * Every attempt of a repeatable call has a valid answer. If a slow call has moved to a second host, it needs the
-   * first host's answer, because the second one started too late to finish in time.
+   * Completes the call with the answer to an attempt that was already given up. Any attempt of a repeatable call gives
+   * a valid answer. If a slow call has moved to a second host, it needs the first host's answer, because the second
+   * host started too late to finish in time.
    */
   onLateAnswer(answer: unknown): void {
     if (this.#caller === undefined) return;
@@ -199,7 +213,10 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     if (host !== undefined) this.#onAnswer(host, answer);
   }
 
-  /** Continues later, because the stream that reports the error may be in the middle of changing its lists. */
+  /**
+   * Handles a failed attempt. It continues in a microtask, because the call stream that reports the error may be in the
+   * middle of changing its lists.
+   */
   reject(error: unknown): void {
     void Promise.resolve().then(() => {
       const host = this.#asked[this.#position];
@@ -241,9 +258,11 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
     const host = hosts[i];
-    // Other hosts would only forward to the same busy leader. But they can answer a query, so the last round asks them.
+    // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. But they can
+    // answer a query, so the last round asks them.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
-    // A proposal that a follower forwards would pass the queue in front of the leader's log, and make that log too long.
+    // A proposal that a follower forwards would bypass the leader's queue of waiting proposals, and make the leader's
+    // log too long.
     const wouldJumpQueue = this.#isBusy && this.#wasOverloaded && this.#attempt.method === undefined;
     if (host === undefined || skipsOthers || wouldJumpQueue) {
       this.#endRound(hosts, i, leftMs);
@@ -298,12 +317,16 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     const host = hosts[i];
     if (host === undefined || !this.#handleError(host, error)) return;
     if (isUnreached(error)) this.#unreached += 1;
-    // A host that fell silent with the call has probably died, so the others are asked first.
+    // Forward only an attempt that was never sent. A host that stopped responding after it got the call has probably
+    // died, so the other hosts are asked first.
     const isForwarded = isOpError(error) && error.code === "DL_ERR_UNREACHABLE" && error.outcome === "rejected";
     if (!isForwarded || !this.#forward(hosts, i, host)) this.#ask(hosts, i + 1, this.#leftMs());
   }
 
-  /** False if no host can forward the call. Each round takes another one, because it may be cut off, too. */
+  /**
+   * Sends the attempt to `target` through another host. Returns false if no host can forward the call. Each round uses
+   * a different forwarder, because a forwarder may be cut off from the target, too.
+   */
   #forward(hosts: readonly HostClient[], i: number, target: HostClient): boolean {
     const attempt = this.#attempt;
     if (attempt.forward === undefined) return false;
@@ -312,7 +335,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     const leftMs = this.#leftMs();
     if (forwarder === undefined) return false;
     if (this.#endIfOver(leftMs)) return true;
-    // The host of a forwarded attempt judges its backlog by the attempt's limit, but the call can wait for longer.
+    // The target of a forwarded attempt uses the attempt's time limit to decide whether its backlog is too long. So
+    // after an overload error, give the attempt all the time that the call has left.
     const givenMs = this.#wasOverloaded ? Math.ceil(leftMs) : this.#givenMs(hosts, i, leftMs);
     this.#attemptMs = givenMs;
     this.remainingMs = Math.ceil(leftMs);
@@ -330,10 +354,12 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   #handleError({ address }: HostClient, error: unknown): boolean {
     if (this.#endIfMoved()) return false;
     this.#attempt.onError?.(address, error);
-    // Avoiding a healthy leader after a very short attempt would send the next calls to followers, which reject them.
+    // The timeout of a very short attempt does not count against the host. Avoiding a healthy leader would send the
+    // next calls to followers, which reject them.
     const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= GRACE_MS;
     this.#isSuspect ||= this.#wasHeld;
-    // Under overload, a proposal through another host would only pass the queue in front of the same log.
+    // The timeout of a proposal under overload does not count against the host. Sending proposals through another host
+    // would only bypass the leader's queue, and they would end up in the same log.
     const isQueued = this.#attempt.method === undefined && (this.#wasOverloaded || (isLate && this.#isShardOverloaded));
     if (isLate && !isQueued) this.#hosts.onTimeout(this.#shardId, address);
     if (this.#mayRetry(error)) return true;
@@ -343,8 +369,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 
   #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
     const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
-    // The call may be what has silenced the last host. Splitting the little time that is left among more hosts would
-    // only block a third one.
+    // This call may be what made the previous host unresponsive. Splitting the little time that is left among more
+    // hosts would only block a third host.
     if (leftMs <= RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
@@ -367,7 +393,8 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   }
 
   #onOverloaded(error: OpError): void {
-    // An abandoned attempt may still be answered, and the first forwarded one did not have the call's whole time.
+    // Keep retrying in two cases: an abandoned attempt may still be answered, or this was the first forwarded attempt,
+    // which did not have the call's whole timeout.
     const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
     this.#wasOverloaded = true;
     if (!mayStillSucceed && this.#isShardOverloaded) this.#overload = error;
@@ -385,12 +412,16 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
     if (!this.#isBusy) this.#hosts.forget(this.#shardId);
     const leftMs = this.#leftMs();
-    // A timer may fire slightly early, and an attempt in that moment could only end with an unknown outcome.
+    // If the pause lasts until the deadline, treat the time as used up. A timer may fire slightly early, and an attempt
+    // in that moment could only end with an unknown outcome.
     const begin = (): void => this.#beginRound(pauseMs < leftMs ? this.#leftMs() : 0);
     this.#hosts.retries.after(Math.min(pauseMs, Math.max(0, leftMs)), { endMs: this.#endMs, begin });
   }
 
-  /** No attempt is in flight here, so an abort has the outcome `rejected`. */
+  /**
+   * Returns true if no further attempt may start, and fails the call if it was aborted, the client was closed or the
+   * time is up. No attempt is in flight here, so an abort has the outcome `rejected`.
+   */
   #endIfOver(leftMs: number): boolean {
     if (this.#caller === undefined || this.#endIfMoved()) return true;
     if (this.#signal?.aborted === true) this.#reject(new OpError("DL_ERR_ABORTED"));
@@ -422,7 +453,7 @@ export function closedError(): OpError {
   return new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED);
 }
 
-/** Ends the calls and watches that are open when the client moves to another deployment. */
+/** Returns the error for the calls and watches that are in flight when the client switches to another deployment. */
 export function movedError(): OpError {
   const what = "the client has moved to another deployment while this call was open";
   return new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what, { outcome: "unknown" });

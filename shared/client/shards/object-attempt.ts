@@ -27,7 +27,7 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
   readonly #shards: ObjectShards;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
-  /** Undefined until an attempt fails. */
+  /** The hosts that stopped responding during this call. It is created only when an attempt fails. */
   #silent: SilentHosts | undefined;
   /** The rejection of a host that lacks the type or method, because a rolling deployment has not reached it. */
   #deploying: unknown;
@@ -66,7 +66,7 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
   }
 
   onError(address: string, error: unknown): void {
-    // Most calls end this way under overload, and it says nothing about the host.
+    // A rejection by the client's queue says nothing about the host. Most calls end this way under overload.
     if (error instanceof BacklogError) return;
     this.#silent ??= new SilentHosts();
     this.#silent.note(address, error);

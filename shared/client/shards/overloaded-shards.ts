@@ -1,14 +1,18 @@
 /**
  * Remembers the shards on which a call of this client has failed because their host was overloaded.
  *
- * A host rejects a call on an estimate, which can be wrong, so the client retries until the call's timeout. Once that
- * has not helped, the overload is real, and retries would only delay the same error. The host's rejections are then final.
+ * A host rejects a call based on an estimate of its backlog, which can be wrong, so the client retries until the call's
+ * timeout. Once a call has failed despite these retries, the overload is real, and retries would only delay the same
+ * error. The client then stops retrying after such rejections.
  */
 
 import { OverloadPeriod } from "../../overload-period.js";
 import type { ShardId } from "../../types/ids.js";
 
-/** One of many clients calls a shard only now and then, and must not forget the overload between two calls. */
+/**
+ * How long an overload is remembered, as a multiple of the call's timeout. If there are many clients, each calls a
+ * shard only now and then, and must not forget the overload between two calls.
+ */
 const REMEMBERED_TIMEOUTS = 2;
 
 export class OverloadedShards {

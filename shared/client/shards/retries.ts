@@ -1,22 +1,23 @@
 /**
- * Starts the retries of a client, a few in each turn of the event loop. A host gets at most one window of calls per turn.
- * Without the limit, the retries of a backlog make the turns so long that the backlog grows while the hosts are idle.
+ * Starts the retries of a client, a limited number in each event loop iteration. A host gets at most one flow-control
+ * window of calls per iteration. Without the limit, the retries of a backlog make the iterations so long that the
+ * backlog grows while the hosts are idle.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
 import { POLL_MS } from "../hosts/timing.js";
 
-/** This many retries take a few milliseconds. */
+/** The maximum number of retries that start in one event loop iteration. Starting them takes a few milliseconds. */
 const TURN_RETRIES = 128;
 
 interface Retry {
   /** The deadline of the call. After the deadline the retry skips the queue, because it will only fail. */
   readonly endMs: number;
-  /** Must not throw. */
+  /** Starts the retry. It must not throw. */
   readonly begin: () => void;
 }
 
 export class Retries {
-  /** A turn is scheduled unless this is empty. */
+  /** The retries whose pause has ended. `#run` is scheduled whenever this list is not empty. */
   #due: Retry[] = [];
   #sweptMs = 0;
   readonly #env: ClientEnv;

@@ -1,6 +1,7 @@
 /**
- * The sessions that one client has on one shard. A session allows one proposal in flight, so concurrent proposals each
- * borrow their own. Sessions are opened on demand, and further proposals wait in order of arrival.
+ * The sessions that one client has on one shard. A session allows one proposal in flight, so each concurrent proposal
+ * takes a separate session from the pool. Sessions are opened on demand. When all are in use, further proposals wait in
+ * order of arrival.
  *
  * Invariant: a command moves to a new session only if no attempt can have been applied. A new session knows nothing of
  * the old one, so after an unknown outcome it could apply the command a second time.
@@ -14,14 +15,20 @@ import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import { GRACE_MS } from "../hosts/timing.js";
 import { isSessionGone, mayRetryInSession, nextSeries, proposeInSeries, type SessionCalls } from "./shard-session.js";
 
-/** With this limit, 128 clients fit into the 4,096 sessions of a shard. */
+/**
+ * The maximum number of sessions of one client on one shard. With it, 128 clients fit into the 4,096 sessions of a
+ * shard.
+ */
 export const POOL_SESSIONS_MAX = 32;
 
 const REJECTED = { outcome: "rejected" } as const;
 
-/** The right to have one proposal in flight. */
+/** An entry of the session pool. The proposal that has taken it is the only user of its session. */
 interface Seat {
-  /** Has the series of the next proposal. Undefined until a session is opened, and after the shard has dropped it. */
+  /**
+   * The session, with the series id for the next proposal. Undefined until a session is opened, and after the shard has
+   * dropped the session.
+   */
   session: SessionState | undefined;
 }
 
@@ -35,9 +42,11 @@ export class SessionPool {
   readonly #calls: SessionCalls;
   readonly #env: Pick<ClientEnv, "now" | "timers">;
   readonly #seats: Seat[] = [];
-  /** The seat that was used last is taken first, so that a light load keeps few sessions active. */
+  /**
+   * The unused entries. The most recently used entry is taken first, so that a light load keeps few sessions active.
+   */
   readonly #free: Seat[] = [];
-  /** In order of arrival. */
+  /** The proposals that wait for a session, in order of arrival. */
   readonly #waiters = new Set<Waiter>();
   #closedBy: OpError | undefined;
 
@@ -62,7 +71,8 @@ export class SessionPool {
           return answer;
         } catch (error) {
           const isRejected = isOpError(error) && error.outcome === "rejected";
-          // The next command must not reuse a series that may be applied, or it would get this command's result.
+          // The next command must not reuse a series id that may have been applied, or it would get this command's
+          // result.
           if (isSessionGone(error)) seat.session = undefined;
           else if (!isRejected) seat.session = nextSeries(session);
           if (isNew || !isRejected || !isSessionGone(error)) throw error;
@@ -123,7 +133,7 @@ export class SessionPool {
     });
   }
 
-  /** The command has not been sent yet, so every failure here has the outcome `rejected`. */
+  /** Opens a session. The command has not been sent yet, so every failure here has the outcome `rejected`. */
   async #open(endMs: TimeMs, signal: AbortSignal | undefined): Promise<SessionState> {
     try {
       return await this.#calls.open(this.#limit(endMs, signal), mayRetryInSession);

@@ -3,8 +3,9 @@
  * leader, reads to any replica.
  *
  * Invariant: a write is retried only if it was certainly not proposed (`rejected` and another host may accept it).
- * After an unknown outcome the caller decides. Within a session (`withSession`, `keyspace`) writes are retried after unknown
- * outcomes, too, because a series applies once. Reads are retried after every failure that another host may not have.
+ * After an unknown outcome the caller decides. Within a session (`withSession`, `keyspace`) writes are retried after
+ * unknown outcomes, too, because the shard applies each series id only once. Reads are retried after every failure that
+ * may not occur on another host.
  */
 
 import { Metadata } from "@grpc/grpc-js";
@@ -94,8 +95,8 @@ export class ShardClient {
   isRetired: ((shardId: ShardId) => boolean) | undefined;
 
   /**
-   * `access` defaults to that of the registry. Closing the client does not close the registry. Throws
-   * DL_ERR_INVALID_CONFIG if the certificate files cannot be used.
+   * Creates a client. `access` defaults to the registry's `access`. Closing the client does not close the registry.
+   * Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used.
    */
   constructor(route: Route | ShardRegistry, access?: ClientAccess | Access) {
     this.#route = route;
@@ -155,7 +156,7 @@ export class ShardClient {
     return this.#try(call.shardId, options, new ObjectAttempt(this.#objectShards, call, options?.signal));
   }
 
-  /** Like `callObject`, without a promise. @internal */
+  /** Like `callObject`, but passes the result to `settler` instead of allocating a promise. @internal */
   sendObjectCall(
     call: ObjectCall,
     timeoutMs: number,
@@ -178,10 +179,10 @@ export class ShardClient {
   }
 
   /**
-   * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
-   * read. Later ones follow each change of the answer; a slow reader only gets the newest one, and none ever gets an
-   * older value than before. If a replica loses its leader or falls silent, the client continues with another one.
-   * Throws if none answers within `timeoutMs`. Leave the loop with `break` or `signal`.
+   * Watches a query: yields its answer now, and again whenever the answer changes. Use it with `for await`. The first
+   * value is a linearizable read. A slow reader only gets the newest value, and no reader ever gets an older value than
+   * before. If a replica loses its leader or stops responding, the client continues with another replica. Throws if no
+   * replica answers within `timeoutMs`. Leave the loop with `break` or `signal`.
    */
   watch(
     shardId: ShardId,
@@ -250,8 +251,8 @@ export class ShardClient {
   }
 
   /**
-   * Connects to the seeds while the registry starts, which saves the first call three round trips. Closes this client if
-   * the start fails. @internal
+   * Connects to the configured addresses (`seeds`) while the registry starts, which saves the first call three round
+   * trips. Closes this client if the start fails. @internal
    */
   async connectDuring(starting: Promise<ShardRegistry>, seeds: readonly string[]): Promise<void> {
     const early = seeds.map((address) => this.host(address));
@@ -260,7 +261,8 @@ export class ShardClient {
       this.close();
       throw error;
     });
-    // A seed may be another name of a host, or a load balancer.
+    // Close the connections to seeds that the registry does not list. A seed may be an alias of a host, or a load
+    // balancer.
     const used = new Set([...hosts.values()].map(({ apiAddress }) => apiAddress));
     for (const host of early.filter(({ address }) => !used.has(address))) {
       this.#clients.delete(host.address);
@@ -281,7 +283,10 @@ export class ShardClient {
     if (sessions.length > 0) void this.#closeSessions(sessions);
   }
 
-  /** Makes hosts of other deployments refuse the calls. A registry does that by itself. @internal */
+  /**
+   * Sends this deployment id with every call, so that hosts of other deployments refuse the calls. A client with a
+   * registry does that automatically. @internal
+   */
   expectDeployment(deploymentId: number): void {
     this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
   }
@@ -309,7 +314,10 @@ export class ShardClient {
     };
   }
 
-  /** Uses a client of its own, because `close` must end this client's connections and calls immediately. */
+  /**
+   * Closes the sessions through a temporary second client, because `close` must end this client's connections and calls
+   * immediately.
+   */
   async #closeSessions(sessions: readonly SessionState[]): Promise<void> {
     const closer = new ShardClient(this.#route, this.#access);
     const close = (session: SessionState): Promise<void> =>
@@ -372,7 +380,10 @@ export class ShardClient {
     if (isRegistry(this.#route)) this.#route.checkHost?.();
   }
 
-  /** If this client reaches any host, it reaches the host that the registry follows. */
+  /**
+   * Returns the hosts that can forward a call: the `hosts` that seem reachable, and the host from which the registry
+   * streams its updates. If this client can reach any host, it can reach that host.
+   */
   #forwarders(hosts: readonly HostClient[]): readonly HostClient[] {
     const followed = isRegistry(this.#route) ? this.#route.followedAddress : undefined;
     const all = new Set(followed === undefined ? hosts : [...hosts, this.host(followed)]);
@@ -405,9 +416,9 @@ export class ShardClient {
   }
 
   /**
-   * Rejects a write for overload before its `Attempts` is allocated, because under overload most writes are rejected.
-   * V8 has seen the objects of waiting calls survive, and would allocate those of rejected calls in the old generation,
-   * too.
+   * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined. It runs before
+   * an `Attempts` object is allocated, because under overload most writes are rejected. V8 has seen the `Attempts` of
+   * waiting calls survive, and would allocate them in the old generation for rejected calls, too.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -415,7 +426,10 @@ export class ShardClient {
     return this.#knownHostsOf(shardId, "leader")[0]?.link.rejection(shardId, timeoutMs);
   }
 
-  /** The queries of a state machine are opaque, so all queries of an app count as one method. */
+  /**
+   * Returns the method name under which `QuickMethods` tracks the reads of this shard. The queries of a state machine
+   * are opaque, so all queries of an app count as one method.
+   */
   #lookupOf(shardId: ShardId): MethodName {
     const app = isRegistry(this.#route) ? this.#route.shards?.get(shardId)?.app : undefined;
     return { type: "", name: app ?? String(shardId) };
@@ -453,7 +467,10 @@ export class ShardClient {
     });
   }
 
-  /** Empty if the `Route` must be asked. */
+  /**
+   * Returns the cached hosts of the shard, in the order in which to try them. The list is empty if the `Route` function
+   * must be called first.
+   */
   #knownHostsOf(shardId: ShardId, from: ReadFrom): readonly HostClient[] {
     const route = this.#route;
     if (isRegistry(route)) return this.#ranking.of(this.#registered(route, shardId), from, shardId);
@@ -478,7 +495,7 @@ export class ShardClient {
     return this.#ranking.of(hosts, from, shardId);
   }
 
-  /** Tries the host that answered first next time. Not used with a registry. */
+  /** Moves the host that has answered to the front, so that it is tried first next time. Not used with a registry. */
   #preferHost(shardId: ShardId, address: string): void {
     const known = this.#addresses.get(shardId);
     if (known === undefined || known[0] === address) return;
@@ -501,7 +518,10 @@ function attemptOptions(
   return signal === undefined ? { timeoutMs, [PARENT]: parent } : { timeoutMs, [PARENT]: parent, signal };
 }
 
-/** Also true for a registry of another copy of this package. */
+/**
+ * Tells a registry from a `Route` function. It avoids `instanceof`, so that it also accepts a registry from another
+ * copy of this package.
+ */
 function isRegistry(route: Route | ShardRegistry): route is ShardRegistry {
   return typeof route === "object" && route !== null && "addressesOf" in route;
 }

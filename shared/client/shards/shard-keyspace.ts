@@ -101,7 +101,7 @@ export class Keyspaces {
       await keyspace.ready(options);
       return keyspace;
     } catch (error) {
-      // Names may come from requests, so those that do not exist must not accumulate.
+      // Forget a keyspace that was not found. Names may come from user requests, so unknown names must not accumulate.
       if (keyspace.isUnused) {
         this.#opened.delete(name);
         keyspace.close();
@@ -132,7 +132,7 @@ export class Keyspaces {
   }
 }
 
-/** A watch that must move if its slot gets another shard. */
+/** An active watch. It is reopened on the new shard if its slot is assigned to another shard. */
 interface OpenWatch {
   readonly slot: number;
   readonly shardId: ShardId;
@@ -145,7 +145,7 @@ class RoutedKeyspace implements ShardKeyspace {
   readonly #slots: SlotMap;
   readonly #watches = new Set<OpenWatch>();
   readonly #check = new OptionCheck("ShardKeyspace");
-  /** Calls of `ready` that are waiting or have succeeded. */
+  /** The number of `ready` calls that are waiting or have succeeded. */
   #users = 0;
 
   constructor(name: string, owner: Keyspaces) {
@@ -175,7 +175,8 @@ class RoutedKeyspace implements ShardKeyspace {
 
   close(): void {
     this.#slots.close();
-    // A closed connection lets its streams continue. These watches open again, and so fail with DL_ERR_CLOSED.
+    // Closing a connection does not end its streams, so abort the watches. They try to reopen, and then fail with
+    // DL_ERR_CLOSED.
     for (const { moved } of this.#watches) moved.abort();
   }
 
@@ -229,7 +230,10 @@ class RoutedKeyspace implements ShardKeyspace {
     }
   }
 
-  /** The shard of a slot is unknown only for a moment after the client has moved to another deployment. */
+  /**
+   * Calls `call` with the shard of the key, and first waits for the registry if that shard is unknown. It is unknown
+   * only for a moment after the client has switched to another deployment.
+   */
   #route<T>(
     key: string,
     options: ShardReadOptions | undefined,
@@ -258,7 +262,10 @@ class RoutedKeyspace implements ShardKeyspace {
     return this.#waitForRegistry(options, (signal) => this.#slots.shardOf(slot, signal));
   }
 
-  /** After the timeout, `wait` rejects with the reason why the keyspace cannot be used. */
+  /**
+   * Runs `wait` with a signal that aborts at the timeout. `wait` then rejects with the reason why the keyspace cannot
+   * be used.
+   */
   async #waitForRegistry<T>(
     options: ClientCallOptions | undefined,
     wait: (signal: AbortSignal) => Promise<T>,

@@ -1,7 +1,8 @@
 /**
- * ShardRegistry: keeps a copy of the deployment's hosts, shards and leaders in a client application. It follows one
- * NodeHost at a time (gRPC WatchRegistry) and needs no connection to masters or NATS. If no host is reachable, it keeps
- * the last known state. It is eventually consistent: it lags behind as far as the hosts lag behind their masters.
+ * ShardRegistry: keeps a copy of the deployment's hosts, shards and leaders in a client application. It streams them
+ * from one NodeHost at a time (gRPC WatchRegistry), which is called the followed host. It needs no connection to
+ * masters or NATS. If no host is reachable, it keeps the last known state. It is eventually consistent: it lags behind
+ * as far as the hosts lag behind their masters.
  *
  * Invariant: all its data belongs to one deployment, which HostFinder chooses.
  */
@@ -36,7 +37,7 @@ export type WatchedChange = RegistryChange & {
   readonly skipped: number;
 };
 
-/** `isMove`: the client had another deployment before. */
+/** Called when the deployment is known. `isMove` is true if the client has switched from another deployment. */
 type DeploymentListener = (deploymentId: number, isMove: boolean) => void;
 
 /** Hosts, shards, replicas and leaders of a deployment, kept up to date until `close`. */
@@ -47,9 +48,12 @@ export class ShardRegistry {
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
   #followed: Connection | undefined;
-  /** The connection of the first host that has answered in this round, which is followed next. */
+  /**
+   * The connection to the first host that has answered in the current search for a host. It is reused to stream the
+   * registry from that host.
+   */
   #answered: Connection | undefined;
-  /** Ends the pause between two rounds. */
+  /** Aborting it shortens the pause before the next search for a host (see `hurry`). */
   #endPause: AbortController | undefined;
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
@@ -79,11 +83,11 @@ export class ShardRegistry {
   }
 
   /**
-   * Opens a registry. `addresses` are the `host:port` of the gRPC API of some hosts. It follows one of them, and moves
-   * on to any other host of the deployment when these are unreachable. Resolves when it has everything that the host
-   * knows. If no host answers in time, rejects with the last error, such as DL_ERR_UNREACHABLE. If the
-   * addresses belong to several deployments, it follows the one that most of them name, or rejects with
-   * DL_ERR_DEPLOYMENT_MISMATCH.
+   * Opens a registry. `addresses` are the `host:port` of the gRPC API of some hosts. The registry streams its data from
+   * one of these hosts, and switches to any other host of the deployment when they are unreachable. Resolves when it
+   * has everything that the host knows. If no host answers in time, rejects with the last error, such as
+   * DL_ERR_UNREACHABLE. If the addresses belong to several deployments, it uses the deployment that most of them belong
+   * to, or rejects with DL_ERR_DEPLOYMENT_MISMATCH.
    */
   static async open(
     addresses: readonly string[],
@@ -100,7 +104,7 @@ export class ShardRegistry {
     return new ShardRegistry(addresses, access);
   }
 
-  /** The second half of `open`. @internal */
+  /** The second half of `open`: connects to a host, and resolves when the registry has that host's data. @internal */
   async start(options?: ClientCallOptions): Promise<ShardRegistry> {
     this.#check.names(options);
     // The registry outlives the request that opens it, and must not join the trace of that request.
@@ -181,7 +185,7 @@ export class ShardRegistry {
     return Math.round(this.#env.now() + this.#timeOffsetMs);
   }
 
-  /** Rises with each change of a host or shard. @internal */
+  /** A counter that increases with each change of a host or shard. @internal */
   get changes(): number {
     return this.#table.changes;
   }
@@ -191,17 +195,17 @@ export class ShardRegistry {
     if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);
   }
 
-  /** The address of the host that is currently followed. @internal */
+  /** The address of the host from which the registry currently streams its data. @internal */
   get followedAddress(): string | undefined {
     return this.#followed?.address;
   }
 
-  /** Pings the followed host, and leaves it if it is silent. @internal */
+  /** Pings the host from which the registry streams, and switches to another host if it is silent. @internal */
   checkHost(): void {
     void this.#followed?.liveness.check();
   }
 
-  /** Looks for a host soon, if none is followed. @internal */
+  /** Shortens the pause before the next search for a host, if the registry is not connected to any host. @internal */
   hurry(): void {
     this.#endPause?.abort();
   }
@@ -216,7 +220,7 @@ export class ShardRegistry {
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Stops following. The last known state can still be read. */
+  /** Stops receiving updates. The last known state can still be read. */
   close(): void {
     this.#stop.abort();
     this.hurry();
@@ -241,7 +245,10 @@ export class ShardRegistry {
     return connection;
   }
 
-  /** Calls `onCurrent` when everything that a host knows is known here, too. */
+  /**
+   * Streams the registry from one host after the other until `close`. Calls `onCurrent` when this registry has received
+   * everything that the host knows.
+   */
   async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
     const { signal } = this.#stop;
     for (let rounds = 0; !signal.aborted; rounds++) {
@@ -249,7 +256,7 @@ export class ShardRegistry {
         for await (const address of this.#finder.candidates()) {
           if (signal.aborted) return;
           if (!(await this.#followOne(address, onCurrent))) continue;
-          // What the other hosts answered before this one was followed is outdated.
+          // Start a new search, because the other hosts' answers from before this stream are outdated.
           rounds = 0;
           break;
         }
@@ -259,7 +266,8 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#endPause = new AbortController();
       if (signal.aborted) return;
-      // Failing calls may need a newer registry, so they shorten the pause to that of their own retries.
+      // Wait before the next search. Failing calls may need a newer registry, so they can end the longer pause
+      // (`hurry`), which leaves the same pause as between their retries.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),
@@ -267,7 +275,10 @@ export class ShardRegistry {
     }
   }
 
-  /** Follows one host until the connection is lost. Returns true if the registry became current. Never rejects. */
+  /**
+   * Streams the registry from one host until the connection is lost. Returns true if the registry caught up with that
+   * host. Never rejects.
+   */
   async #followOne(address: string, onCurrent: () => void): Promise<boolean> {
     const hostIds = new Set<HostId>();
     const shardIds = new Set<ShardId>();
@@ -281,7 +292,7 @@ export class ShardRegistry {
     try {
       if (this.#answered?.address !== address) this.#takeAnswered()?.close();
       connection = this.#takeAnswered() ?? new Connection(address, this.access);
-      // Connecting has a time limit of its own.
+      // Leave a silent host only after its first answer, because connecting has a separate timeout.
       release = connection.liveness.add({ isWaiting: () => false, onSilent: () => hasAnswered && leave() });
       this.#followed = connection;
       for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {
@@ -299,8 +310,8 @@ export class ShardRegistry {
         if (!state.isComplete) {
           for (const { hostId } of change.hosts) hostIds.add(hostId);
           for (const { shardId } of change.shards) shardIds.add(shardId);
-          // Removes hosts and shards that disappeared while no host was followed. Only a host with the complete
-          // registry shows which ones are missing.
+          // Remove the hosts and shards that disappeared while the registry was disconnected. Only a host with the
+          // complete registry shows which of them are missing.
           if (change.isComplete) this.#table.complete(hostIds, shardIds);
           state.isComplete = change.isComplete;
         }

@@ -1,9 +1,11 @@
 /**
- * A session of a ShardClient. It retries each proposal, through any host and in the same series, until it is answered,
- * so that the proposal applies once. Proposals run one after the other.
+ * A session of a ShardClient. Each proposal has a series id, a sequence number by which the shard recognizes a retry.
+ * The session retries each proposal, through any host and with the same series id, until it is answered, so that the
+ * proposal applies once. Proposals run one after the other.
  *
- * Invariant (P38): a retry uses the series of the first attempt. After one attempt with an unknown outcome, only an
- * answer makes the outcome of the proposal known. A later attempt that is certainly refused does not.
+ * Invariant (P38 in docs/internals/pitfalls.md): a retry uses the series id of the first attempt. After one attempt
+ * with an unknown outcome, only an answer makes the outcome of the proposal known. The outcome stays unknown even if a
+ * later attempt is certainly refused.
  */
 
 import { isOpError, OpError } from "../../errors.js";
@@ -33,7 +35,7 @@ export interface SessionProposal {
  */
 export class ShardSession {
   readonly #calls: SessionCalls;
-  /** Session state with the series of the next proposal. Undefined if a new session must be opened first. */
+  /** The session state with the series id for the next proposal. Undefined if a new session must be opened first. */
   #session: SessionState | undefined;
   /** A proposal with an unknown outcome that is neither retried nor given up. */
   #pending: SessionProposal | undefined;
@@ -51,8 +53,9 @@ export class ShardSession {
 
   /**
    * Proposes a command and resolves to its result when it is applied. `timeoutMs` counts from the end of the previous
-   * proposals. If the time ends first, rejects with outcome `unknown`. Then `retry` continues this proposal, and the
-   * next `propose` gives it up: it is applied at most once, and never after the next proposal.
+   * proposals. After a timeout it rejects with the outcome `unknown`. You can then call `retry` to continue this
+   * proposal, or call `propose` to give it up. A proposal that is given up is applied at most once, and never after the
+   * next proposal.
    */
   async propose(given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
     const command = copiedInput(given, "command");
@@ -107,14 +110,18 @@ export class ShardSession {
     try {
       return await this.#attempt({ session, command }, options, false);
     } catch (error) {
-      // The session was evicted while it was idle. Nothing in this series was ever applied, so a new session is safe.
+      // The session was evicted while it was idle. This proposal was never applied, so it is safe to send it in a new
+      // session.
       const idle = known !== undefined && isOpError(error) && error.outcome === "rejected" && isSessionGone(error);
       if (!idle) throw error;
       return await this.#proposeNext(command, options);
     }
   }
 
-  /** `isUncertain`: an earlier attempt may have been applied. */
+  /**
+   * Sends the proposal, and updates the session from the result. `isUncertain` is true if an earlier attempt may have
+   * been applied.
+   */
   async #attempt(proposal: SessionProposal, options: Limit, isUncertain: boolean): Promise<ProposeAnswer> {
     try {
       const answer = await proposeInSeries(this.#calls, proposal, options, isUncertain);
@@ -132,8 +139,9 @@ export class ShardSession {
 }
 
 /**
- * Retries a proposal in its series. The outcome of the error covers all attempts, so it is `rejected` only if none of
- * them can have been applied. `wasUncertain`: an attempt of an earlier call may have been applied.
+ * Sends a proposal, and retries it with the same series id. The outcome of the error covers all attempts, so it is
+ * `rejected` only if none of them can have been applied. `wasUncertain` is true if an attempt of an earlier call may
+ * have been applied.
  */
 export function proposeInSeries(
   calls: SessionCalls,
@@ -159,7 +167,10 @@ export function isSessionGone(error: unknown): boolean {
   return isOpError(error) && (error.code === "DL_ERR_SESSION_NOT_FOUND" || error.code === "DL_ERR_SESSION_STALE");
 }
 
-/** Within a session a retry after an unknown outcome is safe, because a series cannot apply twice. */
+/**
+ * True if a call within a session may be retried after this error. A retry is safe even after an unknown outcome,
+ * because the shard applies each series id only once.
+ */
 export function mayRetryInSession(error: OpError): boolean {
   return error.outcome === "unknown" || error.retryable || canRetryOnAnotherHost(error);
 }

@@ -1,8 +1,8 @@
 /**
- * A watched query of a ShardClient: continues with another replica when one ends the watch, or when its host
- * falls silent.
+ * A watched query of a ShardClient. It continues with another replica when the current replica ends the watch, or when
+ * its host stops responding.
  *
- * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
+ * Invariant: a reader never gets an older value than before. Each new watch sends the log index of the last value.
  */
 
 import { pause } from "../../env/env.js";
@@ -59,7 +59,7 @@ export async function* watchShard({ env, open, again }: WatchCalls, signal?: Abo
     } finally {
       void watch?.values.return(undefined);
     }
-    // A replica may end every watch immediately.
+    // Pause before reopening, to avoid a tight loop if a replica ends every watch immediately.
     await pause(env.timers, retryPauseMs(0), signal);
   }
 }

@@ -1,8 +1,9 @@
 /**
- * Tracks the hosts that stopped responding during one call of an object. A command that hangs or crashes its host would
- * do the same to the next host, so after `HOSTS_MAX` silent hosts the call is retried only on those, which may
- * come back, as after a power cut. A host that answers the call late, or responds while it has the call, does not
- * count. A forwarded attempt counts for the host that it was meant for: the forwarder runs no code of the application.
+ * Tracks the hosts that stopped responding during one call to an object. A command that hangs or crashes its host would
+ * do the same to the next host. So after `HOSTS_MAX` silent hosts, the call is retried only on these hosts, which may
+ * come back, as after a power cut. A host does not count if it answers the call late, or responds to other requests
+ * while the call is pending. A forwarded attempt counts for its target host, because the forwarding host runs no
+ * application code.
  */
 import { isOpError, OpError } from "../../errors.js";
 import { errorWithOutcome } from "../../wire/index.js";
@@ -15,11 +16,17 @@ export class SilentHosts {
   readonly #silent = new Map<string, OpError>();
   /** Silent hosts that lost their connection. The command may have crashed them, so later answers prove nothing. */
   readonly #ended = new Set<string>();
-  /** An attempt may have been applied, apart from the abandoned ones, whose hosts can still say that they were not. */
+  /**
+   * True if an attempt may have been applied. Abandoned attempts are tracked separately in `#abandoned`, because their
+   * hosts can still answer that they had no effect.
+   */
   #isUnknown = false;
   readonly #abandoned: SilenceError[] = [];
 
-  /** True if the answers that responsive hosts owe can still show that the call had no effect. */
+  /**
+   * True if it is worth waiting for late answers: all unresolved attempts are on responsive hosts, which can still
+   * answer that the call had no effect.
+   */
   get awaitsRejections(): boolean {
     const open = this.#abandoned.filter(({ lateRejection }) => lateRejection === undefined);
     return !this.#isUnknown && open.length > 0 && open.every((error) => !error.isAnswered && error.isHostResponsive);
@@ -52,13 +59,14 @@ export class SilentHosts {
   }
 
   /**
-   * Returns the error for the caller. After an attempt with an unknown outcome, a later refusal does not make it known,
-   * unless the refusal is the answer of the command itself.
+   * Returns the error for the caller. After an attempt with an unknown outcome, the outcome stays unknown even if a
+   * later attempt is rejected, unless that error comes from running the command itself.
    */
   explain(error: unknown): unknown {
     const isUnknown = this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
     if (!isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
-    // While a command waits on the leader, the followers can only say that they do not lead.
+    // Prefer the leader's late rejection. While a command waits on the leader, the followers can only say that they do
+    // not lead.
     if (!isUnknown) return (error.code === "DL_ERR_NOT_LEADER" && this.#abandoned.at(-1)?.lateRejection) || error;
     const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
     if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
@@ -73,7 +81,10 @@ export class SilentHosts {
     return this.#unresponsive().length >= HOSTS_MAX;
   }
 
-  /** A responsive host stays in `#silent`, because it may still run the call, and hang then. */
+  /**
+   * Returns the addresses in `#silent`, without the hosts that respond to other requests. Those hosts stay in
+   * `#silent`, because they may still run the call and then hang.
+   */
   #unresponsive(): string[] {
     return [...this.#silent].flatMap(([address, error]) =>
       error instanceof SilenceError && error.isHostResponsive ? [] : address,

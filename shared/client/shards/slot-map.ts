@@ -1,9 +1,10 @@
 /**
- * Maps the slots of each keyspace to shards, as the registry of a host knows them. It follows the registry until
- * `close`.
+ * Maps the slots of each keyspace to shards, as the registry of a host knows them. Each key hashes to a slot, and each
+ * shard has a range of slots (shared/codec/slots.ts). The map applies the registry's changes until `close`.
  *
- * Invariants: a slot that once had a shard keeps it until the registry names another one, so calls continue while no
- * host can be followed. A list of shards covers each slot once, although the children of a split may arrive one by one.
+ * Invariants: a slot keeps its shard until the registry names another shard, so calls continue while the registry is
+ * disconnected from all hosts. A list of shards covers each slot once, although the children of a split may arrive one
+ * by one.
  */
 import { defined } from "../../assert.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
@@ -12,7 +13,7 @@ import type { RegistryShard, ShardSlots } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry, WatchedChange } from "./shard-registry.js";
 
-/** Shards by slot; 0 = unknown. */
+/** The shard id for each slot of one keyspace. 0 means that the shard is unknown. */
 type Slots = Float64Array;
 
 type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
@@ -32,7 +33,10 @@ export class SlotMap {
   /** The slots that each shard has, or had last. */
   readonly #ranges = new Map<ShardId, ShardSlots>();
   readonly #retired = new Set<ShardId>();
-  /** Keyspaces that were restored from a backup. They never count as the only keyspace. */
+  /**
+   * The keyspaces that were restored from a backup. They are ignored when the map looks for the deployment's only
+   * keyspace.
+   */
   readonly #copies = new Set<string>();
   #creating: readonly string[] = [];
   #isCurrent = false;
@@ -75,14 +79,21 @@ export class SlotMap {
     return shardId === 0 ? undefined : shardId;
   }
 
-  /** The shard of a slot in the keyspace of another shard; undefined if the registry does not know both yet. */
+  /**
+   * Returns the shard that has `slot` in the keyspace to which `shardId` belongs. Undefined if the registry does not
+   * know both shards yet.
+   */
   beside(shardId: ShardId, slot: number): ShardId | undefined {
     const target = this.#byShard.get(shardId)?.[slot] || undefined;
-    // After a keyspace has taken the name of a deleted one, the slots have shards of both for a moment.
+    // When a keyspace has taken over the name of a deleted keyspace, the table briefly contains shards of both
+    // keyspaces.
     return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
   }
 
-  /** The shard that has a key now, in the keyspace with the name that `shardId`'s keyspace has or had. */
+  /**
+   * Returns the shard that has the key now. The key is looked up under the name of the keyspace to which `shardId`
+   * belongs, or used to belong.
+   */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
   /** True if the shard was split, so that `locate` names a successor, which continues the shard's history. */
@@ -143,7 +154,7 @@ export class SlotMap {
     }
   }
 
-  /** Like `shards`, with their slots. It sets no timer if they are known. */
+  /** Like `shards`, but also returns the slot range of each shard. It sets no timer if the shards are already known. */
   async ranges(timeoutMs: number): Promise<readonly (ShardSlots & { readonly shardId: ShardId })[]> {
     const shardIds = this.#shardsCovering(this.#slots()) ?? (await this.shards(AbortSignal.timeout(timeoutMs)));
     return shardIds.map((shardId) => ({
@@ -153,8 +164,8 @@ export class SlotMap {
   }
 
   /**
-   * The shards that together cover exactly these slots. Undefined while one is missing, or has lost a part of its
-   * range.
+   * Returns the shards that together cover exactly this range of slots. Undefined while a shard is missing, or has lost
+   * a part of its range to another shard.
    */
   #shardsCovering(slots: Slots | undefined, { firstSlot = 0, lastSlot = SLOTS - 1 } = {}): ShardId[] | undefined {
     const shardIds: ShardId[] = [];
@@ -177,7 +188,7 @@ export class SlotMap {
     }
   }
 
-  /** Why the keyspace cannot be used. */
+  /** Returns the error that explains why the keyspace cannot be used. */
   #unusableError(wanted = this.#wanted): OpError {
     const names = [...this.#keyspaces.keys()].sort().join(", ");
     if (wanted === undefined && this.#ordinaryKeyspaces().length > 1) {
@@ -240,7 +251,10 @@ export class SlotMap {
     this.close();
   }
 
-  /** In another deployment the same shard ids may belong to other keyspaces. */
+  /**
+   * Forgets all shards when the client switches to another deployment, where the same shard ids may belong to other
+   * keyspaces.
+   */
   #clear(): void {
     for (const known of [this.#keyspaces, this.#byShard, this.#owners, this.#ranges, this.#retired, this.#copies])
       known.clear();
@@ -252,8 +266,8 @@ export class SlotMap {
   }
 
   /**
-   * A lagging host can report a split parent with its slots for a while, and the registry does not report the children
-   * again.
+   * Assigns the slots of all current shards again, after a shard is reported as split. A lagging host can for a while
+   * report the split parent as the owner of its former slots, and the registry does not report the children again.
    */
   #refillAll(): void {
     for (const shardId of this.#owners.keys()) this.#fill(shardId);
@@ -272,7 +286,8 @@ export class SlotMap {
     else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;
     if (own === undefined) this.#owners.delete(shardId);
-    // A host that has started since the split must find the successors of its retired replica, too.
+    // Record the former range of a split shard, too. A host that has started since the split needs it to find the child
+    // shards of its replica of the parent.
     const range = own ?? retiredSlots;
     if (range === undefined) return;
     const { keyspace } = range;
