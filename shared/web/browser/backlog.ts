@@ -1,18 +1,22 @@
 /**
- * The open calls of a browser client to one object. The web server runs them one after the other, so the hosts see only
- * one at a time, and cannot tell that the rest will be late. This class estimates their wait from the pace of the replies.
- * Each method has its own pace, so cheap calls that wait behind expensive ones are not rejected.
+ * The unanswered calls of a browser client to one object. The web server runs them one after the other, so the hosts
+ * see only one call at a time, and cannot tell that the rest will be late. This class estimates their wait from the
+ * intervals between the replies. It measures each method separately, so cheap calls that wait behind expensive calls
+ * are not rejected.
  *
  * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. After a rejection,
- * the backlog is overloaded for half a timeout, and accepts only short waits.
+ * the backlog counts as overloaded for half a timeout, and accepts only calls whose expected wait is short.
  */
 import { OverloadPeriod } from "../../overload-period.js";
 
-/** The pace is the median of this many intervals, so one election or one slow call does not change it. */
+/**
+ * The time per call is estimated as the median of this many intervals between replies, so one election or one slow call
+ * does not change it.
+ */
 const INTERVALS = 5;
 /** No overload begins before the oldest call has waited for this share of its timeout. */
 const OBSERVED_SHARE = 0.25;
-/** The share of its timeout that a call may wait under overload. */
+/** The fraction of its timeout that a call may wait in the browser client during an overload. */
 export const OVERLOAD_WAIT_SHARE = 0.1;
 
 export interface TimedCall {
@@ -28,7 +32,10 @@ export class Backlog<Call extends TimedCall> {
   readonly #counts = new Map<string, number>();
   /** The calls that the server counts as open. */
   readonly sent = new Set<Call>();
-  /** By method: the last intervals before its replies, and their median. A method has no cost until it is measured. */
+  /**
+   * For each method: the latest intervals that preceded its replies, and their median, which is the estimated time per
+   * call. The estimate is 0 until enough intervals are measured.
+   */
   readonly #paces = new Map<string, { readonly intervals: readonly number[]; readonly ms: number }>();
   #repliedMs: number | undefined;
   readonly #overload = new OverloadPeriod(0.5);
@@ -37,7 +44,7 @@ export class Backlog<Call extends TimedCall> {
     this.object = object;
   }
 
-  /** In the order in which they were made. */
+  /** The unanswered calls, in the order in which they were made. */
   get calls(): ReadonlySet<Call> {
     return this.#calls;
   }
@@ -62,7 +69,10 @@ export class Backlog<Call extends TimedCall> {
     this.#repliedMs = nowMs;
   }
 
-  /** True if a new call would wait too long. It then counts as rejected. */
+  /**
+   * True if a new call would wait too long and must be rejected. The rejection is recorded, which begins or extends the
+   * overload period.
+   */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)
       ? this.#totalCost() > OVERLOAD_WAIT_SHARE * timeoutMs

@@ -2,8 +2,9 @@
  * The open calls of a browser client. After a lost connection they are sent again, in order and under the same ids, and
  * the hosts apply each id once.
  *
- * Invariants: a call keeps its `latestMs` unless its only attempt was certainly rejected, because the hosts forget an
- * answer at that time. `confirmed` never includes a call that may be sent again.
+ * Invariants: a call keeps its deadline `latestMs` unless its only attempt was certainly rejected, because the hosts
+ * drop the stored answer at that time. `confirmed`, the id up to which the hosts may drop stored answers, never
+ * includes a call that may be sent again.
  */
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
@@ -13,9 +14,15 @@ import { type Answer, type CallRequest, extraMessagesOf, type Failure, type Invo
 import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
 import { encode } from "./values.js";
 
-/** More than one correction is needed only if a clock steps again during the call. */
+/**
+ * How often a call is sent again with a corrected deadline, after a shard has rejected the deadline and reported its
+ * time. More than one correction is needed only if a clock jumps again during the call.
+ */
 const CORRECTIONS_MAX = 3;
-/** This share of the server's `openCalls` is reserved for objects without an open call, so hot objects cannot block them. */
+/**
+ * This fraction of the server's limit `openCalls` is reserved for objects that have no call in flight, so that calls to
+ * hot objects cannot block the other objects.
+ */
 const RESERVED_SHARE = 1 / 8;
 const OVERLOADED = "more calls wait than can be answered within their timeout";
 
@@ -27,7 +34,7 @@ interface Call {
   readonly endMs: number;
   readonly settle: (result: Answer | OpError) => void;
   latestMs: number | undefined;
-  /** Attempts that may have run. */
+  /** The number of attempts that may have run on a host. */
   attempts: number;
   corrections: number;
 }
@@ -42,12 +49,18 @@ export class Calls {
   #waiting = new Set<Call>();
   /** The calls that the server counts as open, including those that the client has given up. */
   readonly #sent = new Map<number, Call>();
-  /** By object. A backlog exists while it has calls in `#open` or `#sent`. */
+  /** The backlog of each object. A backlog exists while it has calls in `#open` or `#sent`. */
   readonly #backlogs = new Map<string, Backlog<Call>>();
-  /** Begins when a call times out in `#waiting`. That also detects an overload that is spread over many objects. */
+  /**
+   * The overload period of the whole client. It begins when a call times out before it was sent, which also detects an
+   * overload that is spread over many objects.
+   */
   readonly #overload = new OverloadPeriod(0.5);
   #answers = 0;
-  /** How many small calls may still pass the waiting large ones. They get as much of the rate as the last large call. */
+  /**
+   * How many small calls may still overtake the waiting large calls. Together they get as much of the message rate
+   * limit as the last large call has used.
+   */
   #passes = 0;
 
   constructor(link: Link) {
@@ -59,7 +72,7 @@ export class Calls {
     const object = `${invocation.type} ${invocation.key}`;
     const backlog = this.#backlogs.get(object) ?? new Backlog<Call>(object);
     if (backlog.rejectsNew(timeoutMs, performance.now())) {
-      // A caller that retries immediately must not keep the replies from being read.
+      // Reject from a timer, so that a caller that retries immediately cannot keep the replies from being read.
       return new Promise((_resolve, reject) =>
         setTimeout(() => reject(new OpError("DL_ERR_SYSTEM_BUSY", OVERLOADED)), 0),
       );
@@ -70,7 +83,8 @@ export class Calls {
       const answersBefore = this.#answers;
       const timer = setTimeout(() => {
         const { reason, welcome } = this.#link;
-        // During an outage calls time out too, but the queue does not advance.
+        // Count this as overload only if other calls were answered meanwhile. During an outage calls time out too, but
+        // the queue does not advance.
         if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
           this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
@@ -169,7 +183,7 @@ export class Calls {
     if (sent.size === 0 && calls.size === 0) this.#backlogs.delete(object);
   }
 
-  /** Returns false if the reply is not for a call. */
+  /** Handles the reply to a call. Returns false if its id does not belong to a sent call. */
   onReply(reply: Answer | Failure): boolean {
     const call = this.#sent.get(reply.id);
     if (call === undefined) return false;
@@ -196,7 +210,7 @@ export class Calls {
     } else call.settle(errorOf(failure, isKnown ? outcome : "unknown"));
   }
 
-  /** Begins a new connection. */
+  /** Queues all unanswered calls to be sent again. It is called when a new connection begins. */
   repeatAll(): void {
     this.#sent.clear();
     for (const backlog of this.#backlogs.values()) {

@@ -27,13 +27,13 @@ export interface BrowserOptions {
   /** Timeout of each call in milliseconds, including the wait for a connection. Default 30,000, at most 240,000. */
   readonly timeoutMs?: number | undefined;
   /**
-   * Called with the first state, and after each change of the state or the reason. `reason` says why a connection or an
-   * attempt has ended.
+   * Called with the initial state, and after each change of the state or the reason. `reason` says why a connection, or
+   * an attempt to connect, has ended.
    */
   readonly onState?: ((state: ConnectionState, reason: string) => void) | undefined;
   /** In the state `refused`, watches and `follow` loops wait for `reconnect`. Default false: they fail. */
   readonly keepLoops?: boolean | undefined;
-  /** Replaces the browser's class, for example by that of the package `ws` in a test. */
+  /** The WebSocket class to use instead of the browser's, for example the class of the package `ws` in a test. */
   readonly WebSocket?: SocketClass | undefined;
 }
 
@@ -47,7 +47,10 @@ export interface BrowserObjectOptions {
 
 const TIMEOUT_MS = 30_000;
 const CLOSED = "the page has closed its connection";
-/** JavaScript reads these properties of any object, for example `then` when an async function returns the object. */
+/**
+ * Property names that a handle must not treat as methods. JavaScript reads them on any object, for example `then` when
+ * an async function returns the object.
+ */
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
 /**
@@ -86,7 +89,9 @@ export class BrowserClient {
   readonly #keepsLoops: boolean | undefined;
   readonly #listeners = new Set<() => void>();
   #caller: string | undefined;
-  /** While a `reconnect` has not connected yet, the last call id before it. Later calls belong to the next login. */
+  /**
+   * The id of the last call before `reconnect`, until the new connection is open. Later calls belong to the next login.
+   */
   #lastIdOfLogin = Infinity;
   /** @internal */
   [IS_LOGGED_OUT] = false;
@@ -226,7 +231,8 @@ export class BrowserClient {
   }
 
   #onWelcome({ caller }: Welcome): void {
-    // Under another user's name, the hosts would not recognize a repeated call, and would run it as that user.
+    // If the user has changed, fail the earlier calls instead of sending them again. Under another user's name, the
+    // hosts would not recognize a repeated call, and would run it as that user.
     if (caller !== (this.#caller ?? caller)) {
       this.#calls.failAll("DL_ERR_NOT_LOGGED_IN", "another user has logged in", this.#lastIdOfLogin);
     }

@@ -4,7 +4,10 @@
  * `ORIGIN`.
  */
 
-/** A property of each handle that identifies its object. Two handles of one object are not the same value. */
+/**
+ * The key of the handle property that identifies the handle's object. It is needed because two handles of the same
+ * object are different JavaScript values.
+ */
 export const ORIGIN = Symbol.for("drumline.origin");
 
 export interface Origin<Client> {
@@ -13,12 +16,15 @@ export interface Origin<Client> {
   readonly key: string;
 }
 
-/** A property of the client. It is true from the state `refused` until the next connection is open. */
+/**
+ * The key of a boolean property of the client, which is true from the state `refused` until the next connection is
+ * open.
+ */
 export const IS_LOGGED_OUT = Symbol.for("drumline.isLoggedOut");
 
 /**
- * A listener that the hooks set on a `follow` loop. It gets the loop's position as a cursor after each reply, even after
- * a reply without rows, which the loop itself does not show.
+ * The key under which the React hooks set a listener on a `follow` iterator. The listener gets the iterator's position
+ * as a cursor after each reply, even after a reply without rows, for which the iterator yields nothing.
  */
 export const ON_POSITION = Symbol.for("drumline.onPosition");
 

@@ -1,6 +1,7 @@
 /**
- * The WebSocket of a browser client. It reconnects with backoff, detects silence, and obeys the server's rate limit. It
- * buffers no messages: when it may send, it asks its user for the next one, so a lost connection leaves nothing stale.
+ * The WebSocket of a browser client. It reconnects with backoff, detects a silent server, and obeys the server's rate
+ * limit. It buffers no messages: when it may send, it asks its `LinkUser` for the next message, so a lost connection
+ * leaves no stale messages behind.
  */
 
 import { backoffMs } from "../../backoff.js";
@@ -64,7 +65,9 @@ const BACKOFF_MS = 250;
 const BACKOFF_MAX_MS = 10_000;
 /** Only a connection that has lasted this long resets the backoff, because a server may close each one immediately. */
 const STABLE_MS = 5_000;
-/** The time limit for the welcome. It is longer than the server waits for `authenticate`. */
+/**
+ * The time limit for the server's first message, the `Welcome`. It is longer than the server waits for `authenticate`.
+ */
 const WELCOME_MS = 15_000;
 /** While the connection is probed, some message must arrive within this time. */
 const PROBE_MS = 4_000;
@@ -90,16 +93,19 @@ export class Link {
    * True if the client runs outside a browser and cannot connect, as in server-side rendering. It then does nothing.
    */
   readonly isIdle: boolean = true;
-  /** The welcome of the current connection, or of the last connection. */
+  /** The server's `Welcome` message on the current connection, or on the last connection. */
   welcome: Welcome | undefined;
   readonly #user: LinkUser;
-  /** For each lane, the buffer of the reply that is arriving in parts. */
+  /** The buffers of the large replies that are arriving in parts, by lane (see `Part` in protocol.ts). */
   readonly #wholes = new Map<number, Uint8Array>();
-  /** Set while the current attempt uses the promise of an address function. */
+  /**
+   * Identifies the current attempt to connect if its URL comes from an asynchronous address function, so that the
+   * result for an earlier attempt is ignored.
+   */
   #asking: object | undefined;
   #socket: Socket | undefined;
   #allowance: Allowance | undefined;
-  /** Waits for the next attempt, or for a message. */
+  /** The timer for the next attempt to connect, or for the deadline by which the next message must arrive. */
   #timer: Timer | undefined;
   #pacing: Timer | undefined;
   #failures = 0;
@@ -130,8 +136,8 @@ export class Link {
 
   /** Sends requests for as long as the rate allows. */
   flush(): void {
-    // After a sleep the connection is probably dead, and `timeMs` is behind: a call would be too late when it is
-    // repeated.
+    // Reconnect if the computer has been asleep. The connection is then probably dead, and `timeMs` is behind, so a
+    // call would get a deadline that may have passed when the call is sent again.
     const hasSlept = Math.abs(Date.now() - performance.now() - this.#wallOffsetMs) > SLEPT_MS;
     if (hasSlept && this.#allowance !== undefined) this.#onLost("the clock has jumped");
     while (this.#allowance !== undefined && this.#pacing === undefined) {
@@ -175,7 +181,11 @@ export class Link {
     for (const type of PROBE_EVENTS) (globalThis as Browser)[`${how}EventListener`]?.(type, this.#probe);
   }
 
-  /** A server of version 0.3 cannot be pinged, so its connection is replaced unless a message happens to arrive. */
+  /**
+   * Checks the connection after the network may have changed: pings the server, or reconnects if there is no
+   * connection. A server of version 0.3 cannot be pinged, so its connection is replaced unless a message happens to
+   * arrive.
+   */
   readonly #probe = (event?: { readonly type: string }): void => {
     if (event?.type !== "online" && (globalThis as Browser).document?.hidden) return;
     this.#failures = 0;
@@ -203,8 +213,9 @@ export class Link {
   };
 
   /**
-   * Returns false if it makes no attempt. During server-side rendering, it must not keep calling the address function
-   * for tokens.
+   * Starts an attempt to connect, and returns false if it makes none. `mayRender` is true if this may be server-side
+   * rendering. No attempt is then made with an asynchronous address function, because retries would keep calling that
+   * function for tokens.
    */
   #connect(mayRender: boolean): boolean {
     const { address } = this.#user;

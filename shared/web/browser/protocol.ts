@@ -15,9 +15,12 @@ export const PROTOCOL = "drumline.1";
 export const CLOSE_NOT_LOGGED_IN = 4401;
 /** The longest timeout of a call. Together with `LATE_MS`, it stays below the time for which hosts keep an answer. */
 export const TIMEOUT_MAX_MS = 240_000;
-/** Hosts still accept an attempt for this long after the client has stopped waiting. */
+/** Hosts still accept an attempt of a call for this long after the browser client has stopped waiting for it. */
 export const LATE_MS = 30_000;
-/** A watch or `follow` pauses while the client has not reported this many of its bytes as consumed (`taken`). */
+/**
+ * The server pauses a watch or `follow` once it has sent this many bytes that the client has not reported as consumed
+ * with a `taken` message.
+ */
 export const WINDOW_BYTES = 1024 * 1024;
 /** A client reports consumed bytes in portions of at least this size. */
 export const TAKEN_BYTES = 64 * 1024;
@@ -33,8 +36,8 @@ export interface Invocation {
 }
 
 /**
- * `page` identifies the client. Together with `id`, `latestMs` and `confirmed`, it becomes the call id for the hosts
- * (shared/objects/port.ts).
+ * A request to run a command or query. `page` identifies the browser client. Together with `id`, `latestMs` and
+ * `confirmed`, it becomes the call id by which the hosts recognize a retry (`CallId` in shared/objects/port.ts).
  */
 export interface CallRequest extends Invocation {
   readonly kind: "call";
@@ -50,16 +53,16 @@ export interface WatchRequest extends Invocation {
   readonly id: number;
 }
 
-/** `name` is the collection. */
+/** A request to follow a collection. `name` is the name of the collection. */
 export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Position> {
   readonly kind: "follow";
   readonly id: number;
 }
 
 /**
- * A message from a browser client to the server. The client answers each `beat` with the same token. A `ping` asks for
- * a `beat`. A client sends its first `ping` right after the welcome, which tells the server that it can read `Part`
- * messages.
+ * A message from a browser client to the server. The client answers each heartbeat (`beat`) with the same token. A
+ * `ping` asks the server for a heartbeat. A client sends its first `ping` right after the `Welcome`, which tells the
+ * server that the client can read `Part` messages.
  */
 export type Request =
   | CallRequest
@@ -79,11 +82,13 @@ export interface Welcome {
   readonly messageBytes: number;
   readonly messagesPerSecond: number;
   readonly openCalls: number;
-  /** The server obeys `last` and `untilRemoved` of `follow`. Servers before 0.4 would ignore them. */
+  /**
+   * Set if the server supports the options `last` and `untilRemoved` of `follow`. Servers before 0.4 would ignore them.
+   */
   readonly hasFollowOptions?: true;
-  /** A server of version 0.3 lacks this field, and closes the connection if arguments contain a Date. */
+  /** Set if arguments may contain a Date. A server of version 0.3 lacks this field, and would close the connection. */
   readonly takesDates?: true;
-  /** A server of version 0.3 lacks this field, and closes the connection if it gets a `ping`. */
+  /** Set if the server accepts `ping`. A server of version 0.3 lacks this field, and would close the connection. */
   readonly takesPings?: true;
 }
 
@@ -96,8 +101,9 @@ export interface Answer {
 }
 
 /**
- * All rows after the reader's position up to the key `upTo`, as an encoded list of key and encoded value. From version
- * 0.5 on, a server answers each `follow` that it accepts, even if the list is empty.
+ * A reply to `follow`. It has all rows after the reader's position up to the key `upTo`, as an encoded list of pairs of
+ * a key and an encoded value. From version 0.5 on, a server answers each `follow` that it accepts, even if the list is
+ * empty.
  */
 export interface Rows {
   readonly kind: "rows";
@@ -105,7 +111,10 @@ export interface Rows {
   readonly value: Uint8Array;
   readonly born: number;
   readonly upTo: number;
-  /** Set for a reader with `untilRemoved`. "removed" is the last reply that the reader gets. */
+  /**
+   * Whether the object exists. It is set only for a reader with `untilRemoved`. A reply with "removed" is the last
+   * reply that the reader gets.
+   */
   readonly object?: "exists" | "removed";
 }
 
@@ -116,7 +125,7 @@ export interface Failure {
   readonly code: string;
   readonly detail: string | undefined;
   readonly outcome: Outcome;
-  /** The shard's time, if the shard has rejected the call's `latestMs`. */
+  /** The shard's current time, if the shard has rejected the call because of its deadline `latestMs`. */
   readonly timeMs: number | undefined;
   /** The failure is temporary, such as an election, so the client opens a watch or `follow` again. */
   readonly isPassing: boolean;
@@ -124,7 +133,8 @@ export interface Failure {
 
 /**
  * A piece of a large encoded reply. A browser delivers only whole messages, so without parts a client could not tell a
- * slow link from a dead one. The parts of one lane arrive in order, and other messages may come between them.
+ * slow link from a dead link. `lane` identifies the server's send queue (gateway/sender.ts). The parts of one lane
+ * arrive in order, and other messages may come between them.
  */
 export interface Part {
   readonly kind: "part";
@@ -154,7 +164,7 @@ export class Allowance {
   #left: number;
   #atMs: number;
 
-  /** The bucket holds the messages of at most `seconds`. */
+  /** The bucket's capacity is `perSecond * seconds` messages. */
   constructor(perSecond: number, seconds: number, nowMs: number) {
     this.#perMs = perSecond / 1000;
     this.#capacity = perSecond * seconds;
@@ -175,7 +185,7 @@ export class Allowance {
   }
 }
 
-/** The number of further messages for which a large message counts. */
+/** Returns how many additional messages a message of this size counts as for the rate limit. */
 export function extraMessagesOf(bytes: number): number {
   return Math.floor(bytes / COUNTED_BYTES);
 }

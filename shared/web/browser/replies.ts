@@ -10,7 +10,10 @@ export function returnedBy({ value, refusal }: Answer): unknown {
   throw new Refusal(refusal, decode(value) as Refusal["data"] | undefined);
 }
 
-/** A newer server may have codes that this client does not know. */
+/**
+ * Converts a failure reply to an OpError. A newer server may send a code that this client does not know, which becomes
+ * DL_ERR_INTERNAL.
+ */
 export function errorOf({ code, detail }: Failure, outcome: Outcome): OpError {
   return new OpError(isErrorCode(code) ? code : "DL_ERR_INTERNAL", detail, { outcome });
 }
@@ -21,7 +24,10 @@ export function sizeErrorOf({ length }: Uint8Array, welcome: Welcome | undefined
   return new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the request has ${length} bytes, at most ${welcome.messageBytes}`);
 }
 
-/** The error for arguments that the server cannot read, and for which it would close the connection. */
+/**
+ * Returns an error if the arguments contain a Date and the server is too old to read it, because that server would
+ * close the connection.
+ */
 export function dateErrorOf(args: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
   if (welcome?.takesDates === true || !holdsDate(args)) return undefined;
   return new OpError("DL_ERR_INVALID_ARGUMENT", "a Date in arguments needs version 0.4 on the web server");

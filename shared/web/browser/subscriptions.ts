@@ -36,8 +36,8 @@ interface Subscription {
   /** Bytes that were consumed, and are not reported to the server yet. */
   taken: number;
   /**
-   * "left" ends the loop immediately. After "removed" or an error, the loop first reads its inbox, and then ends or
-   * throws.
+   * Why the subscription has ended. With "left", the application's loop ends immediately. With "removed" or an error,
+   * the loop first reads its inbox, and then ends or throws.
    */
   end: "left" | "removed" | OpError | undefined;
   retry: ReturnType<typeof setTimeout> | undefined;
@@ -58,7 +58,7 @@ export class Subscriptions {
     this.#nextId = nextId;
   }
 
-  /** Nothing is sent until the loop asks for its first value. */
+  /** Returns the iterator of a watch or `follow`. Nothing is sent until the application asks for the first value. */
   open(wanted: Wanted, signal: AbortSignal | undefined): ObjectWatch<unknown> {
     const subscription: Subscription = {
       wanted,
@@ -118,7 +118,10 @@ export class Subscriptions {
     }
   }
 
-  /** The next request. Stops come first, because they free places in the server's limit of watches. */
+  /**
+   * Returns the next request to send. `stop` requests come first, because they free capacity in the server's limit of
+   * watches.
+   */
   next(): Uint8Array | undefined {
     const stopped = this.#toStop.shift();
     if (stopped !== undefined) return encode({ kind: "stop", id: stopped });
@@ -172,7 +175,7 @@ export class Subscriptions {
     subscription.wake();
   }
 
-  /** Begins a new connection. */
+  /** Queues all subscriptions to be opened again. It is called when a new connection begins. */
   repeatAll(): void {
     for (const subscription of this.#all) this.#forget(subscription);
     this.#toOpen = new Set(this.#all);
@@ -223,7 +226,10 @@ function optionErrorOf(wanted: Wanted, welcome: Welcome | undefined): OpError | 
   return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");
 }
 
-/** A reopened watch begins with the current answer, which the loop may already have yielded. */
+/**
+ * True if an answer equals the previous answer. A reopened watch begins with the current answer, which the application
+ * may already have received.
+ */
 function isSame({ refusal, value }: Answer, last: Answer | undefined): boolean {
   if (last === undefined || refusal !== last.refusal || value.length !== last.value.length) return false;
   return value.every((byte, i) => byte === last.value[i]);

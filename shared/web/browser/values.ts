@@ -11,7 +11,10 @@ import * as TAG from "./tags.js";
 
 const DEPTH_MAX = 100;
 const SHORT_TEXT = 12;
-/** Far above every message limit. It stops the encoding of a value that refers to the same parts many times. */
+/**
+ * The size limit of an encoded value, far above every message limit. It stops the encoding of a value that grows huge
+ * because it refers to the same parts many times.
+ */
 const BYTES_MAX = 64 * 1024 * 1024;
 const HALF_SURROGATE = /\p{Surrogate}/u;
 const ALLOWED =
@@ -19,7 +22,7 @@ const ALLOWED =
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** `what` names the value in the message of an error. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Encodes a value. `what` names the value in error messages. Throws DL_ERR_INVALID_ARGUMENT. */
 export function encode(value: unknown, what = "a message"): Uint8Array {
   const writer = new Writer(what);
   writer.value(value);
@@ -31,8 +34,8 @@ export function decode(bytes: Uint8Array): unknown {
 }
 
 /**
- * For messages that only carry encoded values. Byte arrays are returned as views, because copying them would cost more
- * than the rest of the decoding.
+ * Decodes a protocol message whose byte arrays are themselves encoded values. These byte arrays are returned as views,
+ * because copying them would cost more than the rest of the decoding.
  */
 export function decodeEnvelope(bytes: Uint8Array): unknown {
   return new Reader(bytes, true).value();
@@ -94,7 +97,10 @@ class Writer {
     for (let i = 0; i < value.length; i++) this.#put([value.charCodeAt(i) & 0xff, value.charCodeAt(i) >> 8]);
   }
 
-  /** Does not use `instanceof`, because the value may come from another realm, such as an iframe. */
+  /**
+   * Writes an array, Set, Map or plain object. It does not use `instanceof`, because the value may come from another
+   * realm, such as an iframe.
+   */
   #container(value: object): void {
     if (this.#path.length === DEPTH_MAX) this.#refuse(`is nested deeper than ${DEPTH_MAX} levels, or contains itself`);
     const kind = Object.prototype.toString.call(value);
@@ -224,7 +230,7 @@ class Reader {
     return decoder.decode(this.#take(length));
   }
 
-  /** A TextDecoder would replace an unpaired surrogate. */
+  /** Reads a UTF-16 string by hand, because a TextDecoder would replace an unpaired surrogate. */
   #text16(): string {
     let text = "";
     for (let left = this.#varint(); left > 0; left -= 2) {

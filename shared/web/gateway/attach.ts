@@ -16,12 +16,12 @@ import { Monitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
 import type { BrowserRoute } from "./route.js";
 
-/** The browser clients of one path of one server. `attach` returns it. */
+/** The WebSocket gateway that `attach` has added to one path of a server, with its browser connections. */
 export interface Attachment {
   /**
    * Calls `authenticate` again now, for the connections of one user or for all, and closes those whose login has ended.
-   * The watches and `follow` loops of the others must pass `authorize` again. Call it after a logout, or when a user
-   * loses a permission.
+   * On the remaining connections, watches and `follow` loops must pass `authorize` again. Call it after a logout, or
+   * when a user loses a permission.
    */
   recheck(caller?: string): Promise<void>;
   /** Counts since `attach`, for the application's metrics. */
@@ -36,7 +36,9 @@ export interface Attachment {
 /** A server of `node:http` or `node:https`, such as `app.listen()` of Express returns, or an instance of Fastify. */
 export type WebServer = Server | { readonly server: Server };
 
-/** `onClose` is called once. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Implements `ObjectClient.attach`. `onClose` is called once, when the gateway closes. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function attach(given: WebServer, options: AttachOptions, route: BrowserRoute, onClose: () => void): Attachment {
   const server: unknown = given instanceof Server ? given : Object(given).server;
   if (!(server instanceof Server)) {

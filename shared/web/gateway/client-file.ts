@@ -11,7 +11,10 @@ export interface ClientFile {
   readonly etag: string;
 }
 
-/** A function, because a bundler that writes CommonJS allows no top-level `await`. */
+/**
+ * Reads and compresses the script. This is a function because a bundler that writes CommonJS allows no top-level
+ * `await`.
+ */
 export async function readClientFile(): Promise<ClientFile> {
   const script = await readFile(new URL("../../../browser.min.mjs", import.meta.url));
   const etag = `W/"${createHash("sha256").update(script).digest("base64url")}"`;

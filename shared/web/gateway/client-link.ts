@@ -1,8 +1,8 @@
 /**
  * What the server knows about the link to one browser client: whether the client is still there, and how many bytes are
- * in flight. The buffers of the kernel and of proxies hide both, so the server asks the client. A beat is a mark in the
- * stream, and its answer proves that the client has read everything before it. Tokens are random, so a client must read
- * to answer.
+ * in flight. The buffers of the kernel and of proxies hide both, so the server inserts `beat` messages into the stream,
+ * at each heartbeat interval and after every `MARK_BYTES`. The client echoes the token of each beat, which proves that
+ * it has read everything before that beat. Tokens are random, so a client must read to answer.
  */
 import type { Context } from "./route.js";
 
@@ -10,23 +10,29 @@ import type { Context } from "./route.js";
 const HEARTBEATS_MAX = 2;
 /** A client that sends this much between two heartbeats is not silent: its answers wait behind a large call. */
 const UPLOAD_BYTES = 4 * 1024;
-/** A beat is sent after every this many bytes. */
+/** A `beat` message, which the client must acknowledge, is sent each time this many bytes have been sent. */
 const MARK_BYTES = 16 * 1024;
-/** More than `MARK_BYTES`, so that a full window always holds a beat, whose answer opens it again. */
+/**
+ * The smallest limit on unacknowledged bytes. It is above `MARK_BYTES`, so that a full window always contains a `beat`
+ * message, whose acknowledgment frees space in the window.
+ */
 const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
-/** The window grows by what the link has delivered in about this time. An answer waits as long behind other bytes. */
+/**
+ * The window grows by the bytes that the link has delivered in about this time. So this is also about how long the
+ * answer to a call waits behind other bytes in flight.
+ */
 const WINDOW_MS = 1_000;
 /**
- * Far more unanswered beats than a full window has. The limit bounds the memory for a client that sends, but never
- * reads.
+ * A client with this many unacknowledged beats is disconnected. It is far more than a full window contains. The limit
+ * bounds the memory for a client that sends, but never reads.
  */
 const MARKS_MAX = 1_024;
 
 export class ClientLink {
   readonly #env: Pick<Context["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;
-  /** The beats without an answer, each with the bytes that were sent before it. */
+  /** The unacknowledged beats, each with the total number of bytes that were sent before it. */
   readonly #marks: { readonly token: number; readonly sent: number }[] = [];
   #sent = 0;
   #marked = 0;
@@ -73,7 +79,10 @@ export class ClientLink {
     this.#received += bytes;
   }
 
-  /** Returns false for a token that no unanswered beat has. */
+  /**
+   * Records that the client has acknowledged the beat with this token, and so everything before it. Returns false if no
+   * unacknowledged beat has the token.
+   */
   onAnswer(token: number): boolean {
     const mark = this.#marks.splice(0, this.#marks.findIndex((one) => one.token === token) + 1).at(-1);
     if (mark === undefined) return false;
@@ -85,7 +94,7 @@ export class ClientLink {
     return true;
   }
 
-  /** Returns false if the client is silent. */
+  /** Counts a heartbeat interval. Returns false if the client has stopped responding and must be disconnected. */
   countHeartbeat(): boolean {
     if (this.#received >= UPLOAD_BYTES) this.#heartbeats = 0;
     this.#received = 0;

@@ -2,8 +2,8 @@
  * Admits the connections of browser clients: checks their origin and their login, and checks the login again at
  * intervals.
  *
- * Invariants: no message is read before `authenticate` has named the caller. A connection has one name, and is closed
- * when `authenticate` returns another name or none, or fails.
+ * Invariants: no message is read before `authenticate` has returned the user's name. A connection belongs to one user,
+ * and is closed when `authenticate` returns another name or none, or fails.
  */
 import { type IncomingMessage, STATUS_CODES } from "node:http";
 import type { Duplex } from "node:stream";
@@ -132,8 +132,9 @@ export class ConnectionAuthenticator {
   }
 
   /**
-   * Closes the connection without refusing the client, whose cookie may have been renewed meanwhile. The client
-   * reconnects, and is checked then.
+   * Authenticates an open connection again. If the login has ended, the connection is closed with a code that lets the
+   * client reconnect, because its cookie may have been renewed meanwhile. The new connection is then authenticated as
+   * usual.
    */
   async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
@@ -141,7 +142,7 @@ export class ConnectionAuthenticator {
     else connection.cutOff("login", "the login has ended");
   }
 
-  /** Never rejects. */
+  /** Calls the application's `authenticate` with a timeout. Never rejects. */
   async #authenticate(request: IncomingMessage): Promise<Verdict> {
     const { settings, monitor, env } = this.#context;
     let cancel = (): void => {};
@@ -169,9 +170,10 @@ export class ConnectionAuthenticator {
 }
 
 /**
- * Browsers send the user's cookies with the WebSocket of every page, whatever its origin, so only this check keeps a
- * foreign page out. The check may trust the headers of a proxy, because a page cannot set headers. A request without
- * `Origin` does not come from a browser.
+ * True if the request comes from the server's own origin, or from an origin in `others`. Browsers send the user's
+ * cookies with the WebSocket of every page, whatever its origin, so only this check keeps a foreign page out. The check
+ * may trust the headers of a proxy, because a page cannot set headers. A request without `Origin` does not come from a
+ * browser, and is allowed.
  */
 function isAllowedOrigin({ headers, socket }: IncomingMessage, others: readonly string[]): boolean {
   if (headers.origin === undefined) return true;

@@ -39,7 +39,10 @@ export const CLOSE = { stopping: 1001, policy: 1008, later: 1013 } as const;
 const CLOSING_MS = 1_000;
 /** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
 const BURST_SECONDS = 5;
-/** A larger acknowledgment must have been padded, and counts towards the rate limit. */
+/**
+ * Acknowledgments below this size are exempt from the rate limit. A larger acknowledgment must have been padded, and is
+ * counted.
+ */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
 /** Closes a connection, whether the browser answers or not. */
@@ -65,18 +68,21 @@ export class Connection {
   readonly #allowance: Allowance;
   readonly #ending = new AbortController();
   readonly #outlets = new Map<number, Outlet>();
-  /** The last open call to each object. */
+  /** The most recent unanswered call to each object. The next call to that object waits for it. */
   readonly #lastCalls = new Map<string, Promise<void>>();
   #openCalls = 0;
   /** Size of the failure replies to watches and `follow` that wait in the sender. */
   #failureBytes = 0;
   readonly #link: ClientLink;
   /**
-   * Set once the client has said that it reads parts. Clients of version 0.3 get each reply immediately and in one
-   * piece.
+   * Queues and paces the replies. It is set once the client has shown that it can read replies in parts. Clients of
+   * version 0.3 cannot, and get each reply immediately and in one piece.
    */
   #sender: Sender | undefined;
-  /** The end of the queue of calls whose answers were dropped. These calls are repeated one after the other. */
+  /**
+   * The tail of the queue of calls whose large answers were dropped to save memory (see `#repeat`). These calls are
+   * repeated one after the other.
+   */
   #lastRepeat: Promise<unknown> = Promise.resolve();
 
   constructor(context: ConnectionContext, caller: string, webSocket: WebSocket, socket: Duplex) {
@@ -140,7 +146,7 @@ export class Connection {
 
   /** Writes a frame immediately, ahead of the replies that wait in the sender. */
   #write(frame: Uint8Array): void {
-    // A sender keeps the buffer of the socket small by itself.
+    // The socket's buffer is checked only without a `Sender`, because a `Sender` keeps that buffer small.
     if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
   }
 
@@ -165,7 +171,10 @@ export class Connection {
     closeSocket(this.#webSocket, { code, reason }, this.#context.env);
   }
 
-  /** `reason` goes to the browser, and has at most 123 bytes. */
+  /**
+   * Disconnects the client, and counts the cause under `kind`. `reason` is sent to the browser, and may have at most
+   * 123 bytes.
+   */
   cutOff(kind: keyof PageStats["cutOff"], reason: string): void {
     if (this.signal.aborted) return;
     const { monitor } = this.#context;
@@ -199,7 +208,10 @@ export class Connection {
     else if (request.kind === "watch" || request.kind === "follow") void this.#subscribe(request);
   }
 
-  /** True for a message that the server has asked for, which does not count towards the rate limit. */
+  /**
+   * Handles an acknowledgment (`taken` or `beat`). Returns true if the server expected it, so that it does not count
+   * towards the rate limit.
+   */
   #acknowledges(request: Request): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
     if (request.kind !== "beat" || !this.#link.onAnswer(request.token)) return false;
@@ -209,16 +221,17 @@ export class Connection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
-    // The client sent its answers to earlier beats before this ping, so an unanswered beat has not reached it yet.
+    // Send a new `beat` only if none is outstanding. The client sent its answers to earlier beats before this ping, so
+    // an unanswered beat has not reached it yet, and will serve as the reply.
     else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 
-  /** Sends the waiting replies and wakes the outlets, when the link can take more. */
+  /** Sends the waiting replies and wakes the paused watches and `follow` loops, when the link has capacity again. */
   #resumeSending(): void {
     this.#sender?.flush();
     if (this.isCongested) return;
     for (const outlet of this.#outlets.values()) outlet.wake();
-    // The first outlet to wake may fill the whole window, so the outlets take turns.
+    // Rotate the subscriptions, because the first one that is woken may fill the whole send window.
     const [first] = this.#outlets.values();
     if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
@@ -267,9 +280,9 @@ export class Connection {
   }
 
   /**
-   * Fetches a dropped answer again when the waiting answers are within the limit. The size of an answer is not known
-   * before the call, and keeping all answers would take more memory than `unreadBytes`. A command keeps its id, and so
-   * does not run again.
+   * Repeats a call whose large answer was dropped, as soon as the waiting answers are within `unreadBytes` again.
+   * Answers must sometimes be dropped, because their size is not known before the call, and keeping them all would
+   * exceed that limit. A command keeps its call id, and so does not run again.
    */
   #repeat(request: CallRequest, endMs: number): Promise<unknown> {
     this.#lastRepeat = this.#lastRepeat.then(async () => {
@@ -281,7 +294,10 @@ export class Connection {
     return this.#lastRepeat;
   }
 
-  /** Never rejects. Undefined if the connection has ended. */
+  /**
+   * Makes the call on the hosts, and resolves to the reply for the browser, or to undefined if the connection has
+   * ended. Never rejects.
+   */
   async #call(request: CallRequest, endMs: number): Promise<Reply | undefined> {
     const { settings, route, monitor, env } = this.#context;
     const timeoutMs = Math.ceil(endMs - env.now());
@@ -331,7 +347,8 @@ export class Connection {
       if (!outlet.isOpen) return;
       this.#stop(id);
       const frame = frameOf(failureOf(error, request, caller, monitor));
-      // Outlets pause when the link is congested. Failures do not, so they count against the limit.
+      // Watches and `follow` loops pause when the link is congested. Failure replies cannot pause, so they count
+      // against the limit `unreadBytes`.
       if (this.#sender === undefined) this.#write(frame);
       else if (this.#isWithinLimit(this.#failureBytes)) {
         this.#failureBytes += frame.length;

@@ -1,17 +1,17 @@
 /**
  * Serves `follow` to browsers. In this file a page is a page of rows, and a reader is one `follow` of one browser.
  *
- * A reader first reads on its own, in its user's name, so it passes `authorize`. When the reader has reached the end,
- * it joins the collection's feed, which reads each new row once for all its readers. A reader that cannot keep up
- * leaves the feed and reads on its own again, so it delays nobody, and no rows are kept for it.
+ * A reader first reads individually, in its user's name, so it passes `authorize`. When the reader has reached the end,
+ * it joins the collection's feed: a shared read that fetches each new row once for all its readers. A reader that
+ * cannot keep up leaves the feed and reads individually again, so it delays nobody, and no rows are kept for it.
  *
- * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. A reader's
- * position is never before the feed's, so it misses no row. Only a reader's own read decides that its object was
- * replaced.
+ * Invariants: a reader gets rows from a feed only after an individual read, and only rows appended since then. A
+ * reader's position is never before the feed's position, so it misses no row. Only an individual read decides that the
+ * reader's object was replaced.
  *
- * If `authorize` uses the state, each page has a `stamp`: a random id of the state on which the host called
- * `authorize`. The feed then names its readers in each request, and a reader gets a page only if the host has allowed
- * the reader on that state. Only a reader's own read tells it that it is refused.
+ * If `authorize` uses the object's state, each page has a `stamp`: a random id of the state on which the host called
+ * `authorize`. The feed then lists its readers' users in each request, and a reader gets a page only if the host has
+ * authorized its user on that state. A reader learns that it is refused only from an individual read.
  */
 
 import { pause } from "../../env/env.js";
@@ -35,12 +35,15 @@ import type { Outlet } from "./outlet.js";
 import type { Context } from "./route.js";
 
 /**
- * If the object was removed or created between a reader's read and the feed's, the reader pauses for this long, so that
- * both can catch up.
+ * A reader and the shared feed may disagree about an object that was removed or created between their reads. The reader
+ * then pauses for this long, so that both can catch up.
  */
 const CATCH_UP_MS = 250;
 
-/** A feed whose rows took longer than this to reach all sockets pauses for as long. */
+/**
+ * If sending rows to all sockets takes longer than this, the feed then pauses for as long as the sending took, up to
+ * `PAUSE_MAX_MS`.
+ */
 const SLOW_BROADCAST_MS = 5;
 const PAUSE_MAX_MS = 250;
 
@@ -60,7 +63,10 @@ export class Feeds {
     this.#context = context;
   }
 
-  /** Resolves when the browser has left, or when a reader with `untilRemoved` was told of the removal. */
+  /**
+   * Sends the rows of a collection to one reader. Resolves when the browser has unsubscribed, or when a reader with
+   * `untilRemoved` was told of the removal.
+   */
   async serve(followed: Followed, reader: Reader): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
@@ -119,7 +125,10 @@ function namesOf(readers: readonly Reader[]): Readers {
   return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
 }
 
-/** One watch on the hosts for the end of one collection. The feed begins with its first reader, and ends with its last. */
+/**
+ * The shared read of one collection. It has one watch on the hosts for newly appended rows, and sends them to all its
+ * readers. The feed starts when its first reader joins, and ends when its last reader leaves.
+ */
 class Feed implements Position {
   born: number;
   after: number;
@@ -139,7 +148,10 @@ class Feed implements Position {
     this.#ending.signal.addEventListener("abort", onEnd);
   }
 
-  /** Resolves when the reader has left, or must read on its own. Rejects if the browser should ask again later. */
+  /**
+   * Adds a reader to the feed. Resolves when the reader has unsubscribed, or must read individually again. Rejects if
+   * the browser should subscribe again later.
+   */
   join(reader: Reader): Promise<void> {
     const { outlet } = reader;
     return new Promise((resolve, reject) => {
@@ -173,7 +185,10 @@ class Feed implements Position {
     for (const release of this.#readers.values()) release(failure);
   }
 
-  /** Returns when the collection is gone or replaced, or no reader is left. */
+  /**
+   * Watches the collection in the name of one of the readers, and switches to another reader if that user is refused.
+   * Returns when the collection is gone or replaced, or no reader is left.
+   */
   async #read(): Promise<void> {
     for (let [first] = this.#readers.keys(); first !== undefined; [first] = this.#readers.keys()) {
       const { caller } = first;
@@ -182,8 +197,8 @@ class Feed implements Position {
       } catch (error) {
         if (!isRefused(error)) throw error;
         this.#release([...this.#readers.keys()].filter((reader) => reader.caller === caller));
-        // Other readers may have lost their permission too. One read finds them all; a watch would take a round trip
-        // for each.
+        // Other readers may have lost their permission too. One read finds them all, whereas trying the watch in each
+        // reader's name would take a round trip for each.
         if (!(await this.#readNext())) return;
       }
     }
@@ -215,7 +230,10 @@ class Feed implements Position {
     return this.#readers.size > 0;
   }
 
-  /** Releases the readers that the host refuses. Resolves to undefined if the host refuses the whole read. */
+  /**
+   * Reads the next page for a group of readers, and removes the readers that the host refuses from the feed. Resolves
+   * to undefined if the host refuses the whole read.
+   */
   async #pageFor(group: readonly Reader[], isNamed: boolean): Promise<Delivery | undefined> {
     const caller = group[0]?.caller ?? "";
     const request = { ...this.#followed, after: this.after, ...(isNamed && { readers: namesOf(group) }) };
@@ -228,7 +246,8 @@ class Feed implements Position {
       return undefined;
     }
     const { stamp, refused } = page;
-    // The host has not authorized these readers: it is older than 0.4, or its `authorize` has begun to use the state.
+    // The host has not checked these readers if it is older than version 0.4, or if its `authorize` has only just begun
+    // to use the state. They must then read individually.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
     const names = new Set(refused);
     this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
@@ -241,9 +260,10 @@ class Feed implements Position {
   }
 
   /**
-   * Returns false if the collection was removed or replaced. While the feed has seen no row, it adopts the collection of
-   * the tail. It then releases the readers whose position is in an earlier collection, and the readers with `untilRemoved`
-   * whose object was created or removed.
+   * Compares the feed with the collection's current state, and returns false if the collection was removed or replaced.
+   * `born` identifies an incarnation of the collection, and is 0 while the feed has seen no row. In that case the feed
+   * adopts the given incarnation. It then removes the readers whose position is in an earlier incarnation, and the
+   * readers with `untilRemoved` whose object was created or removed.
    */
   #adopt({ exists, born }: Tail): boolean {
     if (this.born !== 0) return born === this.born;
@@ -257,8 +277,9 @@ class Feed implements Position {
   }
 
   /**
-   * A large feed takes at most half of the web server's time. Rows that are appended during its pause are sent
-   * together, which costs the server and the browsers hardly more than one row.
+   * Sends the pages to their readers. If that was slow, it pauses, so that a feed with many readers takes at most half
+   * of the web server's time. Rows that are appended during the pause are sent together, which costs the server and the
+   * browsers hardly more than one row.
    */
   async #broadcast(deliveries: readonly Delivery[]): Promise<void> {
     const { now, timers } = this.#context.env;
@@ -278,7 +299,8 @@ class Feed implements Position {
     const all = encodeValue(page.rows, "rows");
     /** Encoded replies, by the id of the `follow`. Browsers that run the same code choose the same id, and share a frame. */
     const frames = new Map<number, Uint8Array>();
-    // Without a stamp `authorize` ignores the state, so readers that joined during this read are allowed too.
+    // A page without a `stamp` means that `authorize` ignores the state, so readers that joined during this read may
+    // get it too.
     for (const reader of page.stamp === undefined ? this.#readers.keys() : readers) {
       const release = this.#readers.get(reader);
       if (release === undefined || reader.stamp !== page.stamp) continue;

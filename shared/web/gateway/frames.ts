@@ -1,6 +1,6 @@
 /**
  * Writes the replies of one connection as WebSocket frames (RFC 6455, 5.2), bypassing the package `ws`. So the same
- * bytes can serve many connections, and all frames of one turn of the event loop are sent with one system call.
+ * bytes can serve many connections, and all frames of one event loop iteration are sent with one system call.
  *
  * Invariant: only whole frames are written, so the control frames that `ws` writes itself never land inside a frame.
  */
@@ -14,7 +14,8 @@ const FINAL_BINARY = 0x82;
 const LENGTH_16 = 126;
 const LENGTH_64 = 127;
 /**
- * This many bytes are written without waiting for more, so that the socket's buffer shows whether the browser keeps up.
+ * Collected frames are written immediately once they reach this size, so that the socket's buffer shows whether the
+ * browser keeps up.
  */
 const GATHERED_BYTES_MAX = 16 * 1024;
 
@@ -31,7 +32,7 @@ export function frameOf(reply: Reply): Uint8Array {
   return frame;
 }
 
-/** The encoded reply in a frame of `frameOf`. */
+/** Returns the encoded reply inside a frame that `frameOf` has built. */
 export function payloadOf(frame: Uint8Array): Uint8Array {
   return frame.subarray(frame[1] === LENGTH_64 ? 10 : frame[1] === LENGTH_16 ? 4 : 2);
 }
@@ -50,7 +51,7 @@ export class FrameWriter {
     this.#isOpen = isOpen;
   }
 
-  /** `frame` must never change. */
+  /** Queues a frame for writing. The frame is not copied, so it must never be modified. */
   write(frame: Uint8Array): void {
     this.#frames.push(frame);
     this.#bytes += frame.length;

@@ -8,13 +8,15 @@ export interface PageStats {
   pages: number;
   /** Open watches and `follow` loops of browser clients. */
   watches: number;
-  /** Watches on the hosts that serve them. */
+  /** The watches that the gateway has open on the hosts, to serve the watches and `follow` loops of browser clients. */
   upstreams: number;
   /** Calls that browser clients have sent. */
   calls: number;
   /** Calls, watches and `follow` loops that ended with an error, by its code. A `Refusal` is not an error. */
   failures: Record<string, number>;
-  /** Connections that were not accepted. `authenticate` counts those for which that function threw or hung. */
+  /**
+   * Connections that were not accepted, by cause. `authenticate` counts the cases in which that function threw or hung.
+   */
   refused: Record<"origin" | "protocol" | "login" | "authenticate" | "connectionsPerCaller", number>;
   /** Connections that the server has closed, by the limit that they exceeded or another reason. */
   cutOff: Record<
@@ -41,7 +43,10 @@ export class Monitor {
     this.#mayLog = oncePerMinute(now);
   }
 
-  /** Each message is logged once a minute, so it must contain no text from a client. That belongs in `fields`. */
+  /**
+   * Logs a warning, at most once a minute for each distinct `message`. So `message` must contain no text from a client,
+   * which belongs in `fields`.
+   */
   warn(message: string, fields: object): void {
     if (this.#mayLog(message)) this.#logger.warn(fields, message);
   }

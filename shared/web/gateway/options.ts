@@ -16,9 +16,9 @@ export interface PageLimits {
    * The rate limit, with bursts of up to five seconds' worth. A message counts once more for each 16 KiB. Default 100.
    */
   readonly messagesPerSecond: number;
-  /** Calls that wait for their answers. Default 64. */
+  /** The maximum number of unanswered calls. Default 64. */
   readonly openCalls: number;
-  /** Open watches and `follow` loops. One more fails with DL_ERR_SYSTEM_BUSY. Default 64. */
+  /** The maximum number of open watches and `follow` loops. A further one fails with DL_ERR_SYSTEM_BUSY. Default 64. */
   readonly watches: number;
   /** Bytes that wait in this server's memory because the client does not read them. Default 8 MiB. */
   readonly unreadBytes: number;
@@ -73,14 +73,17 @@ const LIMITS: PageLimits = {
   connectionsPerCaller: 100,
 };
 const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
-/** Timers and the package `ws` take 32-bit numbers, and a client multiplies the heartbeat interval. */
+/**
+ * The maximum of all numeric options. Timers and the package `ws` take 32-bit numbers, and the browser client
+ * multiplies the heartbeat interval, which must still fit.
+ */
 const NUMBER_MAX = 2 ** 29;
 
 const processWarnings: Pick<Logger, "warn"> = {
   warn: (fields, message) => process.emitWarning(`${message} ${JSON.stringify(fields)}`, "DrumlineWarning"),
 };
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Checks the options of `attach`, and fills in the defaults. Throws DL_ERR_INVALID_ARGUMENT. */
 export function settingsOf(options: AttachOptions): Settings {
   optionsOf(options, "attach", NAMES);
   const { path, authenticate, origins = [], limits = {}, logger = processWarnings } = options;

@@ -1,8 +1,11 @@
-/** The server's end of one watch or `follow` of a browser. It knows when the browser can take more. */
+/**
+ * An outlet is the server's end of one watch or `follow` of a browser. It does the flow control: it tracks whether the
+ * browser can receive more.
+ */
 import { type Answer, type Rows, TAKEN_BYTES, WINDOW_BYTES } from "../browser/protocol.js";
 import { frameOf } from "./frames.js";
 
-/** The connection of an outlet. */
+/** The part of a browser's connection through which an outlet sends its replies. */
 export interface Wire {
   /** True while bytes wait in this process because the network does not take them. */
   readonly isCongested: boolean;
@@ -12,7 +15,8 @@ export interface Wire {
 export class Outlet {
   readonly id: number;
   /**
-   * Set while a watch on the hosts feeds the outlet. Calling it stops the replies until `authorize` has passed again.
+   * Stops the replies until `authorize` has passed again. It is set only while a watch on the hosts supplies the
+   * replies.
    */
   authorizeAgain: (() => void) | undefined;
   readonly #wire: Wire;
@@ -26,7 +30,7 @@ export class Outlet {
     this.#wire = wire;
   }
 
-  /** Aborts when the browser has left. */
+  /** Aborts when the subscription ends, as when the browser unsubscribes or disconnects. */
   get signal(): AbortSignal {
     return this.#ending.signal;
   }
@@ -40,14 +44,17 @@ export class Outlet {
     return this.isOpen && (this.#untaken >= WINDOW_BYTES || this.#wire.isCongested);
   }
 
-  /** `frame` is the encoded reply, if the caller has encoded it already. */
+  /** Sends a reply. `frame` is the encoded reply, if the caller has encoded it already. */
   send(reply: Answer | Rows, frame?: Uint8Array): void {
     if (!this.isOpen) return;
     this.#untaken += reply.value.length;
     this.#wire.sendFrame(frame ?? frameOf(reply));
   }
 
-  /** Returns false for a report that the client would not have sent. */
+  /**
+   * Records that the browser has consumed this many bytes. Returns false for a number that a correct client would not
+   * report.
+   */
   onTaken(bytes: number): boolean {
     if (bytes < TAKEN_BYTES || bytes > this.#untaken) return false;
     this.#untaken -= bytes;
@@ -55,7 +62,7 @@ export class Outlet {
     return true;
   }
 
-  /** Resolves at the next `wake`. Only one loop waits here. */
+  /** Resolves at the next call of `wake`. Only one caller may wait at a time. */
   changed(): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;

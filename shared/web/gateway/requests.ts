@@ -45,7 +45,10 @@ const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<ke
   beat: { token: isCount },
 };
 
-/** Throws MalformedError. Arguments are decoded too, so that hosts get none that would count as a failed command. */
+/**
+ * Decodes and validates a message from a browser. Throws MalformedError. The arguments are decoded too, so that
+ * malformed arguments do not reach a host, where they would count as a failed command.
+ */
 export function readRequest(bytes: Uint8Array): Request {
   const request = decodeValue(bytes);
   const kind = isPlain(request) ? request["kind"] : undefined;
@@ -73,7 +76,10 @@ function refuse(detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT"): ne
   throw new PublicError(code, detail);
 }
 
-/** Throws PublicError unless browsers may ask for this. The hosts check it again, and ask `authorize`. */
+/**
+ * Throws PublicError unless the requested type and its method or collection are exposed to browser clients. The hosts
+ * check that again, and also call `authorize`.
+ */
 export function checkOpen(
   types: Settings["types"],
   request: (Invocation & { readonly kind: "call" | "watch" }) | FollowRequest,

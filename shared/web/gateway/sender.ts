@@ -1,7 +1,7 @@
 /**
- * Sends the replies to one browser client as fast as its link delivers them, and no faster. Bytes that are written
- * cannot be overtaken, so the rest waits here, in two lanes: the answers of calls go before the updates of watches and
- * `follow`.
+ * Sends the replies to one browser client as fast as its link delivers them, and no faster. Bytes that are written to
+ * the socket cannot be overtaken, so the rest waits here, in two queues called lanes. The answers of calls have
+ * priority over the updates of watches and `follow`.
  *
  * Invariants: each lane keeps its order. No message is much larger than `PART_BYTES`, so on any usable link the client
  * and the server hear from each other between two heartbeats.
@@ -46,7 +46,7 @@ export class Sender {
     return this.#answers.bytes;
   }
 
-  /** `onSent` is called when the last byte is written. */
+  /** Queues the answer to a call. `onSent` is called when its last byte is written. */
   sendAnswer(frame: Uint8Array, onSent: () => void): void {
     this.#add(this.#answers, frame, onSent);
   }
@@ -55,7 +55,7 @@ export class Sender {
     this.#add(this.#updates, frame, onSent);
   }
 
-  /** Only one caller waits here at a time. */
+  /** Resolves when the waiting answers have at most this many bytes. Only one caller may wait at a time. */
   async untilAnswersWithin(bytes: number): Promise<void> {
     while (this.#answers.bytes > bytes) {
       await new Promise<void>((resolve) => {
@@ -83,7 +83,7 @@ export class Sender {
     this.flush();
   }
 
-  /** Returns false if the lane is empty. */
+  /** Writes the next reply of the lane, or the next part of a large reply. Returns false if the lane is empty. */
   #sendNext(lane: Lane): boolean {
     const [first] = lane.waiting;
     if (first === undefined) return false;

@@ -2,9 +2,10 @@
  * Serves the watches of browsers. Equal watches of one caller share an upstream, which is a watch on the hosts.
  * Different callers never share an upstream, because a query sees `caller`. A browser that is slow skips answers.
  *
- * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each browser that joins
- * replaces the upstream for all its readers. So does each check of a login, because hosts call `authorize` again only
- * if it uses the state, and a permission may depend on something else.
+ * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So whenever a browser
+ * joins a shared upstream, the upstream is reopened for all its readers. It is also reopened whenever a login is
+ * checked again, because hosts call `authorize` again only if it uses the state, and a permission may depend on
+ * something else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";
@@ -16,7 +17,9 @@ import type { Context } from "./route.js";
 
 interface Shared {
   readonly readers: Set<Outlet>;
-  /** Undefined after `dropUpstream`, until a reader wakes and begins a new upstream. */
+  /**
+   * Cancels the watch on the hosts. It is undefined after `dropUpstream`, until a reader wakes and opens a new watch.
+   */
   upstream: AbortController | undefined;
   /** The last answer or the error of the current upstream. */
   newest: ObjectAnswer | { readonly error: unknown } | undefined;
@@ -30,7 +33,7 @@ export class Watches {
     this.#context = context;
   }
 
-  /** Resolves when the browser has left. */
+  /** Sends the answers of a watched query to one browser. Resolves when the browser has unsubscribed. */
   async serve(caller: string, { type, key, name, args }: Message, outlet: Outlet): Promise<void> {
     const id = createHash("sha256")
       .update(JSON.stringify([caller, type, key, name]))
@@ -86,7 +89,10 @@ export class Watches {
   }
 }
 
-/** No reader gets another answer before a new upstream has passed `authorize`. */
+/**
+ * Cancels the shared watch on the hosts, so that a reader reopens it. No reader gets another answer before the new
+ * watch has passed `authorize`.
+ */
 function dropUpstream(shared: Shared): void {
   shared.upstream?.abort();
   shared.upstream = undefined;

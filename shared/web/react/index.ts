@@ -1,8 +1,8 @@
 /**
  * `import { useWatch } from "drumline/react"`: hooks on top of the client of `drumline/browser`.
  *
- * Invariant: rendering has no side effects. A loop begins only when React subscribes, which it never does on a server
- * or for a render that it discards.
+ * Invariant: rendering has no side effects. A watch or `follow` begins only when React subscribes, which it never does
+ * on a server or for a render that it discards.
  */
 "use client";
 
@@ -95,7 +95,7 @@ interface Target {
 function watchOf(handle: object, query: string, args: readonly unknown[]): Target {
   const { client, type, key } = originOf(handle, "useWatch");
   const id = JSON.stringify(["watch", type, key, query, encode(args, `the arguments of ${type}.${query}`).join()]);
-  // The handle is a new one without a signal, because other components may share the watch.
+  // Create a new handle without the caller's signal, because other components may share the watch.
   const watch = () => (client.object(type, key) as unknown as Watchable).watch(query, ...args);
   return { client, id, sourceOf: () => watchSource(watch) };
 }

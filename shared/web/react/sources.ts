@@ -1,4 +1,4 @@
-/** The data that a store keeps for a watch, and for `follow`. */
+/** The data that a store of the React hooks (stores.ts) keeps for a watch, and for `follow`. */
 import type { ObjectWatch } from "../../objects/definition.js";
 import type { CursorRow, FollowOptions } from "../../objects/follow.js";
 import { ON_POSITION, type PositionListener } from "../browser/internals.js";
@@ -6,11 +6,17 @@ import { ON_POSITION, type PositionListener } from "../browser/internals.js";
 export const NO_VALUE = Object.freeze({ value: undefined, error: undefined });
 export const NO_ROWS = Object.freeze({ rows: Object.freeze([]), error: undefined });
 
-/** What differs between a watch and `follow`. A source remembers what its loops have delivered. */
+/**
+ * The part of a store that differs between a watch and `follow`. It opens the iterators ("loops") over the server's
+ * replies, and remembers what they have delivered.
+ */
 export interface Source {
   /** The result of a hook that has nothing to show. */
   readonly empty: object;
-  /** Begins a loop where the last loop ended. `onAccepted` reports a reply of the server that may have no value. */
+  /**
+   * Opens an iterator that continues where the previous iterator ended. `onAccepted` is called for a reply of the
+   * server, which may yield no value.
+   */
   open(onAccepted: () => void): ObjectWatch<unknown>;
   add(value: unknown): void;
   /** True if the error only means that the store must start over. */
@@ -36,7 +42,8 @@ export function watchSource(open: () => ObjectWatch<unknown>): Source {
 
 export function followSource(follow: (start: Start) => ObjectWatch<unknown>, start: Start): Source {
   const rows: CursorRow[] = [];
-  // A list that began with `last` has a position before it has a row.
+  // The position is tracked separately from the rows, because with the option `last` it is known before any row has
+  // arrived.
   let position = start;
   return {
     empty: NO_ROWS,
@@ -52,7 +59,8 @@ export function followSource(follow: (start: Start) => ObjectWatch<unknown>, sta
       rows.push(row);
       position = { after: row.cursor };
     },
-    // With `after`, the application has earlier rows of its own, and must learn that they are outdated.
+    // Start over silently only without `after`. With `after`, the application keeps earlier rows itself, and must learn
+    // that they are outdated.
     isOutdatedBy: (error) => start.after === undefined && Object(error).code === "DL_ERR_OBJECT_REPLACED",
     content: () => ({ rows: [...rows] }),
   };

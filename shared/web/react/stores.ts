@@ -1,5 +1,6 @@
 /**
- * Runs one loop for all components that want the same watch or `follow`, and holds what they render.
+ * A store runs one loop (a watch or `follow` iterator) for all components that want the same data, and keeps the value
+ * that they render.
  *
  * Invariants: a store exists only while components subscribe to it. Its snapshot is replaced and never changed. What a
  * store has read in one user's name is shown only while that user is logged in, and is dropped when another user connects.
@@ -16,14 +17,20 @@ import { encode } from "../browser/values.js";
 import type { Source } from "./sources.js";
 
 const RETRY_MS = 500;
-/** With jitter, a pause takes up to 15 s. That leaves 15 s of the promised 30 s for the wait behind other retries. */
+/**
+ * The maximum backoff before a failed hook retries. With jitter, a pause takes up to 15 s. The hooks promise a retry
+ * within 30 s, which leaves 15 s for the wait behind other retries.
+ */
 const RETRY_MAX_MS = 10_000;
 /** A client makes at most five retries per second, however many of its hooks have failed. */
 const RETRY_GAP_MS = 200;
 /** A retry on the same connection would fail with these errors again. */
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
-/** A client's stores are a property of the client, so they are collected with it, and a reloaded module finds them. */
+/**
+ * The key under which a client keeps its stores. As a property of the client, they are garbage-collected with it, and a
+ * reloaded module finds them.
+ */
 const STORES = Symbol.for("drumline.pageStores");
 
 type Client = BrowserClient & { [STORES]?: PageStores };
@@ -34,12 +41,15 @@ export function userOf(client: BrowserClient): string | undefined {
   return client.state === "refused" || Reflect.get(client, IS_LOGGED_OUT) ? undefined : client.caller;
 }
 
-/** Undefined while there is nothing to show. */
+/** Returns what the hooks with this id render, or undefined while there is nothing to show. */
 export function snapshotOf(client: Client, id: string): object | undefined {
   return client[STORES]?.byId.get(id)?.snapshot;
 }
 
-/** Returns the function that ends the subscription. */
+/**
+ * Subscribes a component to the store with this id, and creates the store if necessary. Returns the function that ends
+ * the subscription.
+ */
 export function subscribe(client: Client, id: string, sourceOf: () => Source, listener: () => void): () => void {
   client[STORES] ??= new PageStores();
   const stores = client[STORES];
@@ -64,15 +74,18 @@ class PageStores {
   #isSettling = false;
 
   /**
-   * Waits until React has run all effects of a render. StrictMode subscribes again immediately, and so does a component
-   * that takes the place of another one, so a store without components may still be needed.
+   * Schedules `#settle` for when React has run all effects of a render. A store without components may still be needed
+   * until then: StrictMode subscribes again immediately, and so does a component that replaces another component.
    */
   settleSoon(): void {
     if (!this.#isSettling) queueMicrotask(() => this.#settle());
     this.#isSettling = true;
   }
 
-  /** Old loops end before new loops begin, because the server limits the watches of a connection. */
+  /**
+   * Closes the stores that have no components left, and starts the stores that have gained a component. Closing comes
+   * first, because the server limits the watches of a connection.
+   */
   #settle(): void {
     this.#isSettling = false;
     for (const id of this.lost) {
@@ -143,14 +156,17 @@ class Store {
   }
 
   /**
-   * The client calls its listeners one by one, so React may render for the next user before this store knows of the
-   * change.
+   * The value to render. It is undefined if the user has changed and this store has not been told yet. The client calls
+   * its listeners one by one, so React may render for the next user before this store knows of the change.
    */
   get snapshot(): object | undefined {
     return this.#user === userOf(this.#client) ? this.#snapshot : undefined;
   }
 
-  /** Begins the first loop. A store that has failed ends its pause, so that a new component gets no old error. */
+  /**
+   * Starts the watch or `follow` if it has not begun. A store that waits to retry skips the rest of its backoff, so
+   * that a new component gets no old error.
+   */
   start(): void {
     if (this.#pause !== undefined) this.#queueRetry();
     else if (this.#loop === undefined && this.#error === undefined) this.#run();
@@ -168,7 +184,7 @@ class Store {
     const isAnotherUser = user !== undefined && user !== (this.#owner ?? user);
     this.#user = user;
     this.#owner = user ?? this.#owner;
-    // An error is private to its user too, because a `Refusal` has data.
+    // Clear the error when the user changes: a `Refusal` can carry data, so an error is private to its user too.
     const hasOldError = this.#error !== undefined && (hasChanged || this.#client.state === "open");
     if (isAnotherUser || hasOldError) this.#restart(isAnotherUser);
     else if (hasChanged && this.#snapshot !== undefined) this.#publish();
@@ -194,7 +210,7 @@ class Store {
 
   readonly #run = (): void => void this.#read();
 
-  /** Never rejects. */
+  /** Opens the watch or `follow`, and passes its values to the source until it ends or fails. Never rejects. */
   async #read(): Promise<void> {
     let loop: ObjectWatch<unknown> | undefined;
     try {
@@ -215,8 +231,8 @@ class Store {
   #onAnswer(): void {
     this.#error = undefined;
     this.#failures = 0;
-    // The rows of one message arrive in one turn. Copying the list and rendering for each row would take quadratic
-    // time.
+    // Publish from a timer, because the rows of one message arrive in the same event loop iteration. Copying the list
+    // and rendering for each row would take quadratic time.
     this.#publishing ??= setTimeout(() => this.#publish());
   }
 
@@ -250,7 +266,7 @@ class Store {
   }
 }
 
-/** Equal for two errors that a component cannot tell apart. */
+/** Returns a string that is equal for two errors that a component cannot tell apart. */
 function textOf(error: Error): string {
   return `${error} ${isRefusal(error) ? encode(error.data) : ""}`;
 }
