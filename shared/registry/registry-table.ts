@@ -3,8 +3,8 @@
  * host fills it from the masters' publications and the leaders that its own replicas know; a client fills it from a
  * host.
  *
- * Invariants: the latest information wins, except for leaders, where the highest term wins, and a report without a
- * leader does not remove a known one. A leader is always one of the shard's replicas, or none.
+ * Invariants: the latest information wins, except for leaders, where the highest term wins. A report without a leader
+ * does not remove a known leader. A shard's leader is always one of its replicas, or is unknown.
  */
 import type { RegistryChange, RegistryHost, RegistryShard, RegistryView } from "../types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../types/ids.js";
@@ -193,8 +193,8 @@ export class RegistryTable {
   }
 
   /**
-   * Known ids in the range for which the view is complete. Iterates over the range or over the known shards, whichever
-   * is smaller.
+   * Yields the ids of the known shards within the id range that the view lists completely, and possibly unknown ids in
+   * that range. It iterates over the range or over the known shards, whichever is smaller.
    */
   *#covered({ afterShardId, throughShardId }: RegistryView): Generator<ShardId> {
     if (throughShardId - afterShardId < this.#shards.size) {

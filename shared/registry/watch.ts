@@ -30,7 +30,10 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
   readonly #hostIds: Set<HostId>;
   readonly #shardIds: Set<ShardId>;
   #skipped = 0;
-  /** Initially true, so that the first change arrives even if the registry is empty. */
+  /**
+   * True if a change is waiting for the reader. It is initially true, so that the first change arrives even if the
+   * registry is empty.
+   */
   #hasNews = true;
 
   constructor(registry: Registry, leave: () => void) {
