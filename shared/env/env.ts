@@ -1,6 +1,6 @@
 /**
- * Access to the outside world: time, timers, randomness, log, metrics. Code that is not pure must take an Env instead
- * of using them directly, so that the whole system can run on virtual time with a seed.
+ * Access to the outside world: time, timers, randomness, logging and metrics. Code that needs any of these must take an
+ * Env instead of using them directly, so that the whole system can run on virtual time with a seed.
  */
 import type { Crc32 } from "../codec/crc32.js";
 import type { TimeMs } from "../types/ids.js";
@@ -122,8 +122,8 @@ export interface Metrics {
 }
 
 /**
- * Access to the outside world, except disk, log, network and bus: time, timers, randomness, logger, metrics, checksum.
- * Default: the real ones. Tests pass simulated ones.
+ * The clock, timers, randomness, logger, metrics and checksum function that a host uses. It does not cover the disk,
+ * the Raft log, the network or NATS. Default: the real implementations. Tests pass simulated implementations.
  */
 export interface Env {
   /** Monotonic time in milliseconds, with fractions. */
@@ -147,7 +147,7 @@ export interface Env {
 export interface Heap {
   /** The size at which the process crashes. */
   limitBytes(): number;
-  /** Calls after each full garbage collection with the size of the live data, until canceled. */
+  /** Calls `call` with the size of the live data after each full garbage collection, until the handle is canceled. */
   onCollected(call: (liveBytes: number) => void): TimerHandle;
   /** The current size, including garbage. Cheap to call. */
   usedBytes?(): number;

@@ -7,7 +7,7 @@ import { LineBudget } from "./line-budget.js";
 
 const PERIOD_MS = 10_000;
 const TEXT_CHARS_MAX = 1_000;
-/** Costs nothing until the first error. */
+/** Identifies code that runs inside `onError`. The storage costs nothing until the first error. */
 const IN_HANDLER = new AsyncLocalStorage<true>();
 
 /** Where an error has happened. */
@@ -40,8 +40,9 @@ export interface ErrorSource {
 }
 
 /**
- * Gets the errors of the application's objects, for an error tracker. `error` is the value that was thrown, or an Error
- * of Drumline if nothing was, as after a timeout. Nothing waits for it, and what it throws or rejects with is logged.
+ * A handler that receives the errors of the application's objects, for example to pass them to an error tracker.
+ * `error` is the value that was thrown, or an Error from Drumline if nothing was thrown, as after a timeout. Drumline
+ * does not wait for the handler, and logs what the handler throws or rejects with.
  *
  * @example
  * ```ts
@@ -58,8 +59,8 @@ export function isInHandler(): boolean {
 }
 
 /**
- * Returns a function that never throws. It calls `onError` in a microtask, so never in the middle of the host's work, and
- * outside of the async context of effects and callers.
+ * Wraps `onError` in a function that never throws. The wrapper calls `onError` in a microtask, so it never interrupts
+ * the host's own code, and outside of the async context of effects and callers.
  */
 export function guardedHandler(
   onError: ErrorHandler,

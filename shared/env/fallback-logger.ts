@@ -11,12 +11,12 @@ const PERIOD_MS = 60_000;
 const HARMFUL_RUN_MS = 1_000;
 const FALLBACK = Symbol("fallback");
 
-/** True unless the application reads this log. */
+/** True if the application has not passed a logger, so that this is the silent logger or the fallback logger. */
 export function isUnread(logger: Logger): boolean {
   return logger === silentLogger || FALLBACK in logger;
 }
 
-/** `console` ignores a stderr that is closed. */
+/** Creates the fallback logger. It writes through `console`, which ignores a closed stderr. */
 export function createFallbackLogger(
   now: () => number,
   // biome-ignore lint/suspicious/noConsole: the application has given no logger

@@ -9,13 +9,22 @@ import type { Heap, Logger } from "./env.js";
 const MIB = 1024 * 1024;
 /** Without flags, the old generation has at least this fraction of the whole heap. */
 const OLD_SHARE = 0.9;
-/** The share of the memory that old generations may have together. The processes need the rest outside their heaps. */
+/**
+ * The fraction of the memory that the old generations of all hosts may use together. The processes need the rest
+ * outside their heaps.
+ */
 const HEAPS_SHARE = 0.75;
-/** The young generation has three semi-spaces. Without a flag, V8 chooses their size, up to this one. */
+/**
+ * V8's young generation consists of three semi-spaces. Without a flag, V8 chooses their size, up to
+ * `SEMI_SPACE_MIB_MAX`.
+ */
 const SEMI_SPACES = 3;
 const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 : 64;
 
-/** V8 reports only the limit of both generations together. `flags` are those of the process. */
+/**
+ * Derives the limit of the old generation from `wholeBytes`, because V8 reports only the limit of both generations
+ * together. `flags` are the command-line flags of the process, including NODE_OPTIONS.
+ */
 export function oldGenerationBytes(wholeBytes: number, flags: string): number {
   const flag = (name: string): number =>
     Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
@@ -54,17 +63,26 @@ function anonymousBytes(): number | undefined {
   }
 }
 
-/** A supervisor tells its instances in this variable how many they are. It is not a setting, so it lacks their prefix. */
+/**
+ * The environment variable in which a supervisor process tells its child instances how many instances there are. It is
+ * not a user setting, so it does not have the prefix of the settings.
+ */
 export const INSTANCE_COUNT_VARIABLE = "_DRUMLINE_INSTANCE_COUNT";
 
-/** This host's equal share of the memory that the page cache can use, on this machine and within the container's limit. */
+/**
+ * Returns the memory that is available for this host's page cache. The machine's free memory and the container's limit
+ * are divided equally among the instances that a supervisor runs.
+ */
 export function availableMemoryBytes(): number {
   const count = Number(process.env[INSTANCE_COUNT_VARIABLE]) || 1;
   // On Linux, `freemem` includes the page cache that can be reclaimed.
   return Math.min(freemem() / count, memoryLimitBytes() / count - (anonymousBytes() ?? 0));
 }
 
-/** Reading the limit takes several system calls, so it is done once. */
+/**
+ * Returns the functions that measure the process's memory. The limit is cached, because reading it takes several system
+ * calls.
+ */
 function processMemory(): NonNullable<Heap["process"]> {
   let known: number | undefined;
   const limitBytes = (): number => (known ??= memoryLimitBytes());
@@ -96,14 +114,17 @@ export const realHeap: Heap = {
   process: processMemory(),
 
   /**
-   * This is the only public API that starts a collection without a V8 flag. It marks incrementally, so it does not
-   * stall the process.
+   * Starts a garbage collection through `measureMemory`, the only public API that does so without a V8 flag. It marks
+   * incrementally, so it does not stall the process.
    */
   collect() {
     measureMemory({ execution: "eager" }).catch(() => {});
   },
 
-  /** Only a full collection finalizes an object. An observer of "gc" would also be called after each minor one. */
+  /**
+   * Detects full collections with a FinalizationRegistry, because only a full collection finalizes an object. An
+   * observer of "gc" events would also be called after each minor collection.
+   */
   onCollected(call) {
     let registry: FinalizationRegistry<undefined> | undefined = new FinalizationRegistry(() => {
       if (registry === undefined) return;
@@ -120,8 +141,9 @@ export const realHeap: Heap = {
 };
 
 /**
- * V8 sizes each heap as if its process had the machine to itself. If several hosts fill the memory first, the kernel kills
- * one of them before any rejects a write. `count` processes inherit the flags of this one.
+ * Warns if the heap limits of `count` host processes, which inherit the flags of this process, do not fit into the
+ * memory together. V8 sizes each heap as if its process had the machine to itself. If several hosts fill the memory
+ * first, the kernel kills one of them before any host rejects a write.
  */
 export function warnOfHeaps(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
   const heapMib = heap.limitBytes() / MIB;

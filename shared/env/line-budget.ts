@@ -1,7 +1,13 @@
-/** Lets a burst of log lines of each kind pass, and counts the rest, so that the next line can say how many are missing. */
+/**
+ * A rate limiter for log lines. It allows a burst of lines of each kind per period, and counts the suppressed lines, so
+ * that the next line can say how many are missing.
+ */
 
 export const LINES_PER_PERIOD = 20;
-/** Kinds may contain strings from the application or from peers, so their number is limited. Further ones share one budget. */
+/**
+ * The maximum number of kinds of log lines that are tracked, because a kind may contain strings from the application or
+ * from peers. Further kinds share one budget.
+ */
 const KINDS_MAX = 200;
 
 export class LineBudget {
@@ -15,7 +21,10 @@ export class LineBudget {
     this.#burst = burst;
   }
 
-  /** Undefined if the line must be left out. Otherwise the number of lines of its kind that were left out before it. */
+  /**
+   * Counts a log line. Returns undefined if the line must be suppressed. Otherwise returns the number of lines of its
+   * kind that were suppressed before it.
+   */
   take(kind: string, nowMs: number): number | undefined {
     const key = this.#periods.has(kind) || this.#hasSpace(nowMs) ? kind : "";
     const period = this.#periods.get(key) ?? { endMs: 0, lines: 0, leftOut: 0 };
@@ -27,7 +36,7 @@ export class LineBudget {
     return period.lines > this.#burst ? undefined : leftOut;
   }
 
-  /** Forgets the kinds whose period has ended, if there are too many. */
+  /** True if another kind can be tracked. If the map is full, it first deletes the kinds whose period has ended. */
   #hasSpace(nowMs: number): boolean {
     if (this.#periods.size < KINDS_MAX) return true;
     for (const [kind, { endMs }] of this.#periods) if (kind !== "" && nowMs >= endMs) this.#periods.delete(kind);

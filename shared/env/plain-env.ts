@@ -23,7 +23,7 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   return pause(REAL_CLIENT_ENV.timers, ms, signal);
 }
 
-/** Node fires timers with a longer delay after one millisecond. */
+/** The longest delay that a Node timer supports. A timer with a longer delay fires after one millisecond. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 function startTimer(delayMs: number, call: () => void, keepsAlive: boolean): TimerHandle {
@@ -61,7 +61,10 @@ export const REAL_CLIENT_ENV: ClientEnv = {
 const POOL_BYTES = 4096;
 const DRAW_BYTES = 6;
 
-/** Uses a pool of random bytes, because a follower draws an election timeout at every message of the leader. */
+/**
+ * Creates a `Random` that fetches random bytes in bulk, because a follower draws a new election timeout at every
+ * message from the leader.
+ */
 function createRealRandom(): Random {
   let pool = Buffer.alloc(0);
   let offset = 0;

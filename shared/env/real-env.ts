@@ -23,7 +23,10 @@ export function createRealEnv(options: { readonly logger?: Logger; readonly metr
   };
 }
 
-/** Twice as fast as zlib's. Loaded on first use. */
+/**
+ * Returns a CRC-32 function that uses a native package for long inputs. The package is twice as fast as zlib, and is
+ * loaded on first use.
+ */
 function nativeCrc32(): Env["crc32"] {
   const load = (): typeof crc32 => createRequire(import.meta.url)("@node-rs/crc32").crc32;
   let native: typeof crc32 | undefined;

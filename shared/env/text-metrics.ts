@@ -5,7 +5,9 @@
 import { AssertionError } from "../assert.js";
 import type { Counter, Gauge, Histogram, MetricFamily, MetricLabels, Metrics } from "./env.js";
 
-/** Upper bounds in the unit of the metric: milliseconds, unless its name says otherwise. */
+/**
+ * The upper bounds of the histogram buckets, in the unit of the metric: milliseconds, unless its name says otherwise.
+ */
 const BUCKETS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000];
 export const MS_PER_SECOND = 1_000;
 
@@ -42,7 +44,7 @@ class Buckets implements Histogram {
 
 export class TextMetrics implements Metrics {
   readonly #kept = new Map<string, Kept>();
-  /** By name, then by rendered labels. */
+  /** The counters and gauges, by name and then by rendered labels. */
   readonly #values = new Map<string, Map<string, Value>>();
   readonly #buckets = new Map<string, Buckets>();
 
