@@ -35,15 +35,15 @@ function joinU64(low: number, high: number, at: number): number {
 }
 
 /**
- * This and the next three functions work directly on the bytes, because creating a DataView costs more than reading a
- * whole header.
+ * Reads a little-endian u32. This and the next three functions work directly on the bytes, because creating a DataView
+ * costs more than reading a whole header.
  */
 export function u32At(bytes: Uint8Array, at: number): number {
   const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16);
   return (low | ((bytes[at + 3] as number) << 24)) >>> 0;
 }
 
-/** Throws like `getU64`. */
+/** Reads a little-endian u64. Throws MalformedError if it is not a safe integer. */
 export function u64At(bytes: Uint8Array, at: number): number {
   return joinU64(u32At(bytes, at), u32At(bytes, at + 4), at);
 }
@@ -119,12 +119,12 @@ export class ByteWriter {
     return this;
   }
 
-  /** u32 length, then the bytes. */
+  /** Writes the length as a u32, and then the bytes. */
   blob(value: Uint8Array): this {
     return this.u32(value.length).bytes(value);
   }
 
-  /** u16 length in bytes, then UTF-8. */
+  /** Writes the length in bytes as a u16, and then the string in UTF-8. */
   text(value: string): this {
     const encoded = utf8Encoder.encode(value);
     if (encoded.length > 0xffff) throw new MalformedError(`text of ${encoded.length} bytes, at most 65535`);

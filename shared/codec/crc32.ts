@@ -1,6 +1,7 @@
 /**
- * CRC-32 (IEEE 802.3, reflected, like zlib). This table version is for pure folders and short inputs; for long inputs
- * the real environment injects a faster, native one. Both accept a seed, so checksums can be chained.
+ * CRC-32 (IEEE 802.3, reflected, like zlib). The table-based version in this file is for short inputs, and for code
+ * that may not import packages or Node modules. For long inputs, real-env.ts injects a faster, native version. Both
+ * accept a seed, so checksums can be chained.
  */
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 

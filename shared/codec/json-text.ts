@@ -85,7 +85,10 @@ export function escapeJson(json: string): string {
   );
 }
 
-/** Several times slower than `JSON.parse`, so it only runs to locate an error. */
+/**
+ * A strict JSON parser that reports the position of an error. It is several times slower than `JSON.parse`, so it only
+ * runs to locate an error.
+ */
 class JsonReader {
   readonly #text: string;
   readonly #depthMax: number;

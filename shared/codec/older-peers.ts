@@ -12,44 +12,55 @@
 import type { ErrorFields } from "../errors.js";
 import { hex32 } from "./mix.js";
 
-/** Each phrase begins the detail of an error, unless its comment says otherwise. `method` is "type.name". */
+/**
+ * The fixed phrases. Each phrase begins the detail of an error, unless its comment says otherwise. A parameter `method`
+ * has the form "type.name".
+ */
 export const PHRASES = {
   unknownType: (type: string) => `there is no object "${type}"`,
   unknownMember: (type: string, kind: "command or query" | "query" | "collection" | "index", name: string) =>
     `"${type}" has no ${kind} "${name}"`,
-  /** Ends the detail. */
+  /** This phrase comes at the end of the error's detail. */
   unknownEverywhere: "; no other host has it",
   deploying: "a rolling deployment is in progress",
   isCommand: (method: string) => `${method} is a command`,
   unknownOperation: 'the type of the object is ""',
   /** `record` is the type, and perhaps a space and the key in JSON. */
   unknownRecordType: (record: string) => `${record}: expected type `,
-  /** Ends the detail. */
+  /** This phrase comes at the end of the error's detail. */
   late: (ms: number) => `: ${ms} ms late`,
   tooFar: (seconds: number) => `the latest time of the call is ${seconds} s away, at most`,
   argumentCount: (method: string, count: number) => `${method} has ${count} arguments, expected`,
   argument: (method: string, position: number) => `${method}, argument ${position}`,
   /**
-   * The next two follow `argument` and ": ". They hide the message from browser clients, because the fault is the
-   * server's.
+   * The next two phrases come after the `argument` phrase and ": ". A message with either phrase is hidden from browser
+   * clients, because the fault is in the server's schema.
    */
   schemaThrew: "its schema threw",
   schemaIsAsynchronous: "its schema is asynchronous",
   /** Begins the stored reason of the operation that restores a shard. */
   restoreFrom: (source: string) => `restore from ${source} : `,
-  /** Begins the stored failure of such an operation if its restored keyspace may still exist. */
+  /** Begins the stored failure of a restore operation if its restored keyspace may still exist. */
   copyGivenUp: "the copy is given up: ",
   /** Begins the fault that a host reports for a replica whose state machine has failed. */
   fenced: "fenced: ",
-  /** Ends the stored error of a task that was stopped. `code` is the hash of its type's code. */
+  /**
+   * Ends the stored error of a task that was stopped. `code` is the hash of the source code of the task's object type.
+   */
   stoppedWith: (code: number) => `(code ${hex32(code)})`,
 } as const;
 
-/** Begins with a type, a dot, and the name of a method, which may have spaces. */
+/**
+ * Matches an error about a method's arguments. It begins with a type, a dot, and the method's name, which may have
+ * spaces.
+ */
 const ABOUT_ARGUMENTS =
   /^[A-Za-z][\w.-]{0,63}\..{0,64}?(?: has \d+ arguments, expected|, argument \d+(: its schema (?:threw|is asynchronous))?)/su;
 
-/** Returns the fields for the text of an answer of the kind `WrongArguments`, which any version may have stored. */
+/**
+ * Derives the error's `reason` from the text of a stored answer of the kind `WrongArguments`. Any version may have
+ * stored that text.
+ */
 export function fieldsOfWrongArguments(text: string): ErrorFields {
   const match = ABOUT_ARGUMENTS.exec(text);
   return match === null || match[1] !== undefined ? {} : { reason: "schemaMismatch" };
@@ -60,7 +71,7 @@ export function isRestoreReason(reason: string): boolean {
   return /^restore from /.test(reason);
 }
 
-/** The export that the stored reason of such an operation names, or "". */
+/** Returns the export that a restore operation reads from, as its stored reason names it, or "". */
 export function restoreSourceOf(reason: string): string {
   return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
 }
@@ -75,14 +86,17 @@ export function isFenced(fault: string): boolean {
   return fault.startsWith("fenced");
 }
 
-/** True for the stored error of a task that was stopped while its type had this code. */
+/**
+ * True if `error` is the stored error of a task that was stopped while the source code of its object type had the hash
+ * `code`.
+ */
 export function wasStoppedWith(error: string, code: number): boolean {
   return error.endsWith(PHRASES.stoppedWith(code));
 }
 
 /**
- * True for a `Refusal` from a copy of version 0.2 in this process. That version sets no marker symbol, and a bundler
- * may have renamed the class.
+ * True for a `Refusal` that was created by version 0.2 of this package, loaded in the same process. That version sets
+ * no marker symbol, and a bundler may have renamed the class, so only the message identifies it.
  */
 export function isUnmarkedRefusal({ message }: Error, code: string): boolean {
   return message === `refused: ${code}`;

@@ -1,11 +1,11 @@
 /**
- * Copies short blocks into shared buffers, because an ArrayBuffer costs far more to create and to collect than a view.
- * No byte is handed out twice.
+ * Copies short byte arrays into large shared buffers (slabs), because an ArrayBuffer costs far more to create and to
+ * collect than a view. The memory of a copy is never reused.
  */
 
-/** Longer blocks get a buffer of their own. */
+/** Byte arrays above this size get a separate buffer. */
 const SHARED_BYTES_MAX = 2048;
-/** Size of a slab. One live block keeps its whole slab in memory. */
+/** The size of a slab. One live view keeps its whole slab in memory. */
 const SLAB_BYTES = 16_384;
 
 export class Slab {

@@ -1,6 +1,6 @@
 /**
- * Slots of a keyspace. A key belongs to one slot forever, and each shard of the keyspace has a range of slots. Clients
- * and masters of all versions must agree, so these functions must never change.
+ * The hash slots of a keyspace. A key belongs to one slot forever, and each shard of the keyspace has a range of slots.
+ * Clients and masters of all versions must agree, so these functions must never change.
  */
 import { crc32, crc32OfAscii, crc32OfRange } from "./crc32.js";
 
@@ -19,7 +19,7 @@ export function slotOfRange(bytes: Uint8Array, start: number, end: number): numb
   return crc32OfRange(bytes, start, end) % SLOTS;
 }
 
-/** First slot of the range with this index, if `count` ranges of equal length cover all slots. */
+/** Divides all slots into `count` ranges of equal length, and returns the first slot of range number `index`. */
 export function firstSlotOf(index: number, count: number): number {
   return Math.floor((index * SLOTS) / count);
 }
