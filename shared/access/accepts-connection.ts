@@ -5,7 +5,9 @@
 import { connect } from "node:net";
 import type { HostPort } from "../input/host-port.js";
 
-/** Opens a TCP connection, and closes it without sending anything. Never rejects. */
+/**
+ * Resolves to true if the address accepts a TCP connection, which is closed without sending anything. Never rejects.
+ */
 export function acceptsConnection({ host, port }: HostPort, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ host, port, timeout: timeoutMs }).unref();

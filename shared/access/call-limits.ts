@@ -25,8 +25,8 @@ const IDLE_MS = 300_000;
 /** Maximum number of connections without a call. Beyond it, the one that has been idle longest is closed. */
 const IDLE_MAX = 4_096;
 /**
- * Without keepalives, the watches of a client whose machine has vanished would count against the limits forever. The
- * timeout is long, because a ping waits behind large answers on a slow link.
+ * Keepalive settings of the server. Without keepalives, the watches of a client whose machine has vanished would count
+ * against the limits forever. The timeout is long, because a ping waits behind large answers on a slow link.
  */
 const KEEPALIVE = { "grpc.keepalive_time_ms": 60_000, "grpc.keepalive_timeout_ms": 120_000 } as const;
 
@@ -107,12 +107,12 @@ export class CallLimits {
     });
   }
 
-  /** Returns the memory use of a call, by the metadata that its handler gets. */
+  /** Returns the memory accounting of a call. The call is identified by the metadata object that its handler gets. */
   of(metadata: Metadata): CallBytes | undefined {
     return this.#calls.get(metadata);
   }
 
-  /** Counts a call that comes from this process as if it had its own connection. */
+  /** Starts memory accounting for a call that comes from this process, as if the call had a separate connection. */
   addLocal(metadata: Metadata): void {
     this.#calls.set(metadata, this.#memory.begin(metadata));
   }
@@ -128,7 +128,8 @@ export class CallLimits {
     const bytes = this.#memory.begin(session);
     this.#calls.set(metadata, bytes);
     stream.once("close", () => bytes.end());
-    // Call streams count the memory of each call themselves.
+    // A request stream carries many calls, and its handler counts the memory of each. Only single requests are counted
+    // here.
     if (!requestStream)
       stream.on("data", ({ length }: Buffer) => {
         // grpc-js drops data that arrives after the answer.
@@ -179,7 +180,10 @@ export class CallLimits {
 /** Compression flag (1 byte) and length (4 bytes). */
 const FRAME_HEAD_BYTES = 5;
 
-/** Counts the decompressed bytes as they are produced, because a small request may become very large. */
+/**
+ * Decompresses a request. The output is counted against the memory limit while it is produced, because a small
+ * compressed request may become very large.
+ */
 async function unpack(packed: Buffer, encoding: "gzip" | "deflate", bytes: CallBytes): Promise<Buffer> {
   const unpacker = encoding === "gzip" ? createGunzip() : createInflate();
   unpacker.end(packed);

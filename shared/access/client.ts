@@ -30,14 +30,14 @@ export interface ClientAccess {
 export interface Channel {
   readonly credentials: ChannelCredentials;
   readonly options: ChannelOptions;
-  /** Only for a client that identifies itself by a certificate. @internal */
+  /** The client's certificate files. Set only if the client identifies itself by a certificate. @internal */
   readonly identity?: Certificates;
 }
 
-/** A host in the client's own process. */
+/** A host that runs in the same process as the client. */
 export interface OwnHost {
   readonly address: string;
-  /** Opens a call stream without a socket. It behaves like the call of grpc-js. */
+  /** Opens a stream of calls to the host without using a socket. The result behaves like a duplex call of grpc-js. */
   openCalls(metadata: Metadata): CallsDuplex;
 }
 
@@ -53,12 +53,15 @@ function isAccess(access: ClientAccess | Access): access is Access {
   return typeof Object(access).channel === "function";
 }
 
-/** Not a method, because `access` may come from an older copy of this package. */
+/**
+ * Returns the clock, timers and random source for a client: simulated if `access` belongs to a simulation, and
+ * otherwise real. This is not a method of Access, because `access` may come from an older copy of this package.
+ */
 export function clientEnvOf(access: Access): ClientEnv {
   return access.network?.env ?? REAL_CLIENT_ENV;
 }
 
-/** Reads the files once, for all connections. */
+/** The loaded credentials of a client. The certificate files are read once, and shared by all connections. */
 export class Access {
   readonly ownHost: OwnHost | undefined;
   /** Set only in simulations. @internal */
@@ -67,7 +70,7 @@ export class Access {
   readonly #checkHostName: boolean;
   readonly #token: string | undefined;
 
-  /** Throws DL_ERR_INVALID_CONFIG. */
+  /** Throws DL_ERR_INVALID_CONFIG if the token or the certificate files cannot be used. */
   constructor(access: ClientAccess, ownHost?: OwnHost, network?: ApiNetwork) {
     const { tls, token } = access;
     const check = new OptionCheck("The client");
@@ -89,7 +92,10 @@ export class Access {
     this.network = network;
   }
 
-  /** Accepts an Access of another copy of this package too: read as options, it would mean "no TLS". @internal */
+  /**
+   * Returns `access` if it is an Access already, and otherwise creates one from the options. An Access from another
+   * copy of this package is recognized too, because treating it as options would silently turn TLS off. @internal
+   */
   static of(access: ClientAccess | Access): Access {
     return isAccess(access) ? access : new Access(access);
   }

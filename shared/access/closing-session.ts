@@ -7,8 +7,9 @@ export interface Pinging {
 }
 
 /**
- * Node fails every ping of a session that is closing, and grpc-js then destroys the session with its calls (grpc-node
- * issue 3068). The peer must also acknowledge an empty SETTINGS frame, so that frame serves as the ping.
+ * Keeps pings working on an HTTP/2 session that is closing. Node fails every ping of such a session, and grpc-js then
+ * destroys the session with its calls (grpc-node issue 3068). The peer must also acknowledge an empty SETTINGS frame,
+ * so that frame is sent in place of the ping.
  */
 export function pingWhileClosing(session: Http2Session): void {
   const pinging: Pinging = session;

@@ -15,21 +15,21 @@ const RENEW_AHEAD_MS = 20_000;
 const INTERMEDIATES_MAX = 256;
 
 export interface Connection {
-  /** Undefined if the client has presented none. */
+  /** The client's certificate. Undefined if the client has not presented one. */
   readonly certificate: PeerCertificate | undefined;
   /** False if the handshake has refused the certificate, or its CA was removed since. */
   isTrusted: boolean;
-  /** A token takes precedence, so the certificate of such a connection does not matter. */
+  /** True if the client sends a token. A token takes precedence, so the certificate then does not matter. */
   usesToken: boolean;
 }
 
-/** Undefined unless the connection has a certificate that is valid now. */
+/** Returns the connection's certificate if it is trusted and has not expired, and otherwise undefined. */
 export function validCertificate(connection: Connection, env: Pick<Env, "wallClockMs">): PeerCertificate | undefined {
   const { certificate } = connection;
   return certificate !== undefined && connection.isTrusted && !hasExpired(certificate, env) ? certificate : undefined;
 }
 
-/** `Key` is the object that stands for a connection in the server, such as its socket. */
+/** Tracks the open connections of one server. `Key` is the object that identifies a connection, such as its socket. */
 export class Connections<Key extends { once(event: "close", listener: () => void): unknown }> {
   readonly #env: Pick<Env, "wallClockMs">;
   readonly #open = new Map<Key, Connection & { readonly intermediates: readonly X509Certificate[] }>();
@@ -46,7 +46,8 @@ export class Connections<Key extends { once(event: "close", listener: () => void
   /** Tracks a connection whose handshake is complete, until it closes. */
   add(key: Key, socket: Pick<TLSSocket, "authorized" | "getPeerCertificate">): void {
     const presented = socket.getPeerCertificate(true);
-    // A resumed session without a certificate counts as authorized, and has an empty one.
+    // Node reports a resumed session without a certificate as authorized, and returns an empty object as its
+    // certificate.
     const certificate = presented?.raw === undefined ? undefined : presented;
     const isVerified = certificate !== undefined && socket.authorized;
     const intermediates = isVerified ? intermediatesOf(certificate) : [];
@@ -55,7 +56,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
     key.once("close", () => this.#open.delete(key));
   }
 
-  /** Undefined if the connection has closed. */
+  /** Returns the state of a connection, or undefined if it has closed. */
   of(key: Key): Connection | undefined {
     return this.#open.get(key);
   }

@@ -6,7 +6,7 @@ type Provider = experimental.CertificateProvider;
 type CaListener = Parameters<Provider["addCaCertificateListener"]>[0];
 type IdentityListener = Parameters<Provider["addIdentityCertificateListener"]>[0];
 
-/** Watches the files as long as a server or connection uses them. */
+/** A certificate provider for grpc-js. It watches the certificate files as long as a server or connection uses them. */
 export class GrpcCertificates implements Provider {
   readonly #certificates: Certificates;
   readonly #ends = new Map<object, () => void>();

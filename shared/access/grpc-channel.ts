@@ -1,4 +1,4 @@
-/** The gRPC implementation of the connection port. */
+/** Implements HostChannel (see port.ts) with gRPC. */
 import { parseHostPort } from "../input/host-port.js";
 import { inEmptyContext } from "../patches/empty-context.js";
 import { CALLS } from "../wire/calls.js";
@@ -8,7 +8,7 @@ import type { Access } from "./client.js";
 import { GrpcClient } from "./grpc-client.js";
 import type { HostChannel } from "./port.js";
 
-/** Uses gRPC, unless `access` belongs to a simulated process. */
+/** Opens a channel to a host. The channel uses gRPC, unless `access` belongs to a simulated process. */
 export function openChannel(address: string, access: Access): HostChannel {
   if (access.network !== undefined) return access.network.open(address);
   const client = new GrpcClient(address, access);

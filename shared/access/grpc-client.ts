@@ -30,9 +30,12 @@ import type { Access } from "./client.js";
 import { type Pinging, pingWhileClosing } from "./closing-session.js";
 
 const CONNECT_MS = 10_000;
-/** See `idleWhenUnused`. */
+/** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */
 const UNUSED_MS = 3_000;
-/** Less traffic than this between two polls may be just the pings and settings of a proxy whose host is dead. */
+/**
+ * Fewer bytes than this between two polls do not count as traffic, because they may be just the pings and settings
+ * frames of a proxy whose host is dead.
+ */
 const MOVED_BYTES_MIN = 1024;
 /** How often the socket counters are polled while a keepalive waits for its answer. */
 const POLL_MS = 1_000;
@@ -78,7 +81,7 @@ export class GrpcClient extends Client {
   #movedBytes = 0;
   #isDestroyed = false;
 
-  /** Connects at the first call. */
+  /** The client does not connect until its first call. */
   constructor(address: string, access: Access) {
     const { credentials, options: own, identity } = access.channel(address);
     const interceptors = identity === undefined ? [] : [reopenAfterRenewal(identity)];
@@ -127,7 +130,7 @@ export class GrpcClient extends Client {
     return this.getChannel().getConnectivityState(false) === connectivityState.READY;
   }
 
-  /** Returns a function that says whether the other side has sent or taken data since its previous call. */
+  /** Returns a function that reports whether the peer has sent or accepted data since that function was last called. */
   watchLine(): () => boolean {
     let before = this.#countMoved();
     return () => {
@@ -151,8 +154,8 @@ export class GrpcClient extends Client {
   }
 
   /**
-   * A ping and its answer wait behind the data that was written before them, so the keepalive timeout runs only while
-   * no data moves.
+   * Extends the keepalive timeout for as long as data is being transferred. A ping and its answer wait behind the data
+   * that was written before them, so on a slow link they can be late although the peer is alive.
    */
   #keepWhileMoving(transport: Transport): Transport {
     const session: Pinging = transport.session;
@@ -203,7 +206,10 @@ function isRenewed(identity: Certificates, before: Material): boolean {
   return identity.current !== before && String(identity.current.pem.cert) !== String(before.pem.cert);
 }
 
-/** The open calls of the connection continue. */
+/**
+ * Moves later calls to a new connection when the client's certificate is replaced. The open calls continue on the old
+ * connection.
+ */
 function leaveAtRenewal(transport: Transport, identity: Certificates): void {
   const presented = identity.current;
   const unfollow = identity.follow(() => {
@@ -213,9 +219,9 @@ function leaveAtRenewal(transport: Transport, identity: Certificates): void {
 }
 
 /**
- * The server ends a stream when the certificate with which it began expires or loses its CA. That refusal says nothing
- * about the client's current certificate, so it is reported as a lost connection, after which watches and calls
- * continue.
+ * Returns an interceptor for calls that began with a certificate that has since been replaced. The server ends a stream
+ * when the stream's original certificate expires or its CA is removed. That refusal says nothing about the client's
+ * current certificate, so the interceptor reports it as a lost connection, after which watches and calls resume.
  */
 function reopenAfterRenewal(identity: Certificates): Interceptor {
   return (options, nextCall) => {

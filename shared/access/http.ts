@@ -1,4 +1,4 @@
-/** The parts that all HTTP servers of a process share: binding a port, and checking the name that a browser used. */
+/** Code that all HTTP servers of a process share: binding a port, and checking the host name that a browser used. */
 import type { Server } from "node:http";
 import { isIP } from "node:net";
 import { OpError } from "../errors.js";
@@ -11,7 +11,7 @@ export interface HttpServer {
   close(): Promise<void>;
 }
 
-/** `wanted` is `host:port`. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+/** Binds the server to `wanted`, a `host:port`. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function listen(server: Server, wanted: string): Promise<HttpServer> {
   if (parseHostPort(wanted) === undefined) throw new OpError("DL_ERR_INVALID_ADDRESS", `${wanted} (HTTP)`);
   const colon = wanted.lastIndexOf(":");
@@ -35,8 +35,10 @@ export async function listen(server: Server, wanted: string): Promise<HttpServer
 }
 
 /**
- * Protects against DNS rebinding: a foreign page can reach this port through a browser if its domain resolves to this
- * machine. Such a domain is public and contains a dot. So names with a dot are accepted only if they are configured.
+ * True if the host name that a request asks for is acceptable for this server. The check protects against DNS
+ * rebinding: a foreign web page can reach this port through a browser if the page's domain resolves to this machine.
+ * Such a domain is public and contains a dot. So a name with a dot is accepted only if it is configured, is an IP
+ * address, or ends in `.localhost`.
  */
 export function isOwnName(asked: string, configured: readonly string[]): boolean {
   const nameOf = (address: string): string =>

@@ -1,16 +1,16 @@
 /**
  * Warns about options of a client that have no effect. It does not refuse them, because callers may pass an object that
- * holds more than the options. Clients have no logger, so these are process warnings.
+ * has other fields besides the options. Clients have no logger, so the warnings go to `process.emitWarning`.
  */
 import { ignoredText, type Names, unknownFields } from "../input/option-names.js";
 
 /** The options that every call has. */
 export const CALL_OPTIONS: Names<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };
 
-/** Bounds the memory use if a caller's field names vary with its data. */
+/** Maximum number of distinct warnings. It bounds the memory use if a caller's field names vary with its data. */
 const WARNINGS_MAX = 100;
 
-/** Gives each warning once. */
+/** Warns about the ignored options of one client. Each warning is emitted only once. */
 export class OptionCheck {
   readonly #client: string;
   #warned: Set<string> | undefined;
@@ -19,7 +19,10 @@ export class OptionCheck {
     this.#client = client;
   }
 
-  /** Runs on every call, so it allocates nothing unless it finds a field that it has not warned about. */
+  /**
+   * Warns about each field of `options` that is not in `names`. This runs on every call, so it allocates nothing unless
+   * it finds a field that it has not warned about yet.
+   */
   names(options: object | undefined, names: Readonly<Record<string, true>> = CALL_OPTIONS, prefix = ""): void {
     for (const name in options) {
       if (names[name] === true || Reflect.get(options, name) === undefined || !this.#isNew(name)) continue;
@@ -28,7 +31,7 @@ export class OptionCheck {
     }
   }
 
-  /** `what` completes "ShardClient ignores". */
+  /** Warns once that the client ignores something. `what` completes a sentence such as "ShardClient ignores …". */
   ignores(what: string): void {
     if (this.#isNew(what)) emit(`${this.#client} ignores ${what}`);
   }

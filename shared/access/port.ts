@@ -1,8 +1,9 @@
 /**
- * The connection port: everything that a client needs from the network. It lies below the call stream, so a simulator
- * that replaces it still runs the client's queue and retries, and the host's window and admission.
+ * The interface through which a client uses the network. It is the layer below the stream that carries calls. So a
+ * simulator that replaces this layer still runs the client's real queue and retries, and the host's real flow control
+ * and admission control.
  *
- * `port.test.ts` is the contract that the gRPC channel and the simulated channel both pass.
+ * The gRPC channel and the simulated channel both pass the contract tests in `port.test.ts`.
  */
 import type { Metadata, UntypedServiceImplementation } from "@grpc/grpc-js";
 import type { ClientEnv } from "../env/plain-env.js";
@@ -21,9 +22,12 @@ export interface HostChannel {
   readonly isConnected: boolean;
   /** Starts connecting in the background. */
   preconnect(): void;
-  /** Resolves to undefined once connected, and otherwise to the reason. Never rejects. */
+  /** Resolves to undefined once connected, or to the error that prevented the connection. Never rejects. */
   connect(timeoutMs: number): Promise<OpError | undefined>;
-  /** Rejects with an OpError. Once the request is sent, the outcome is `unknown` unless the host reports another. */
+  /**
+   * Makes a unary call. Rejects with an OpError. Once the request is sent, the error's outcome is `unknown` unless the
+   * host reports a different outcome.
+   */
   call<Request, Reply>(
     method: Method<Request, unknown, never, Reply, false>,
     request: Request,
@@ -40,7 +44,7 @@ export interface HostChannel {
   watchTraffic(): () => boolean;
   /** True if the host's process still exists, even if it is frozen: its kernel accepts a connection. Never rejects. */
   probe(timeoutMs: number): Promise<boolean>;
-  /** Lets open calls finish. */
+  /** Closes the channel, but lets open calls finish. */
   close(): void;
   /** Closes without waiting for the host. */
   destroy(): void;

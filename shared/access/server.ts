@@ -4,10 +4,10 @@
  * service's table, before it reads the message. The handshake requests certificates without requiring them, because a
  * failed handshake would not tell the caller what is missing.
  *
- * Invariant: a change of one caller's credentials (a certificate expires, a CA or token is removed, a token gets another
- * role) reaches that caller's open connections, and nobody else's. Callers are checked at each call, open streams are
- * checked regularly, and a connection is closed when its certificate needs a new handshake. Clients with valid
- * certificates reconnect automatically.
+ * Invariant: a change of one caller's credentials (a certificate expires, a CA or token is removed, a token gets
+ * another role) takes effect on that caller's open connections, and affects no other caller. Callers are checked at
+ * each call, open streams are checked regularly, and a connection is closed when its certificate needs a new handshake.
+ * Clients with valid certificates reconnect automatically.
  *
  * grpc-js has no public way to close one connection, so this file uses two of its members that have no public type.
  * `package.json` pins the version, and `revoked-access.integration.test.ts` fails if they change.
@@ -67,8 +67,9 @@ export const CALLER_KEY = "drumline-caller";
 const ROLE_KEY = "drumline-role";
 
 /**
- * For calls that need a higher role with certain arguments. Only works on the server that the caller is connected to,
- * because masters do not forward roles. Throws DL_ERR_PERMISSION_DENIED.
+ * Throws DL_ERR_PERMISSION_DENIED unless the caller has the role `needed`. Handlers use it for calls that need a higher
+ * role with certain arguments. It works only on the server that the caller is connected to, because masters do not
+ * forward roles.
  */
 export function demandRole(metadata: Metadata, needed: Role, what: string): void {
   const [role] = metadata.get(ROLE_KEY).map(String);
@@ -92,13 +93,16 @@ type Shown = { readonly token: string } | { readonly connection: Connection } | 
 /** Checks the caller of an open stream again. */
 type Review = () => void;
 
-/** An HTTP request that the guard has let in. */
+/** An HTTP request that the guard has authorized. Call `end` when the request is finished. */
 export interface Admission {
   readonly caller: Caller;
   end(): void;
 }
 
-/** The refusal of a caller without valid credentials, which HTTP tells apart from one whose role is insufficient. */
+/**
+ * The error for a caller without valid credentials. It has its own class so that the HTTP server can distinguish this
+ * case from a known caller whose role is insufficient.
+ */
 export class UnknownCaller extends OpError {}
 
 /** Checks the callers of one server, with its certificates and tokens. */
@@ -110,7 +114,7 @@ export class Guard {
   readonly #timer: TimerHandle;
   readonly #streams = new Set<Review>();
   readonly #mayLog: (kind: string) => boolean;
-  /** The connections of gRPC, and those of HTTP. */
+  /** The open gRPC connections (`#sessions`) and the open HTTPS connections (`#sockets`). */
   readonly #sessions: Connections<Http2Session>;
   readonly #sockets: Connections<Socket>;
   #material: Material;
@@ -149,7 +153,10 @@ export class Guard {
     return { interceptors: [this.#interceptor(needed)] };
   }
 
-  /** Must be called when the server is bound. The parameters are part of the public type, and stay as they are. */
+  /**
+   * Starts tracking the connections of a gRPC server. It must be called once the server is bound. The parameter list is
+   * part of the public type, and must not change.
+   */
   serves(server: Pick<Server, "drain">, _address: string): void {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
     for (const http2Server of http2Servers.keys()) {
@@ -168,7 +175,10 @@ export class Guard {
     return server;
   }
 
-  /** Calls `onLost` if the caller loses the role or the name before `end`. Throws DL_ERR_PERMISSION_DENIED. @internal */
+  /**
+   * Authorizes an HTTP request, or throws DL_ERR_PERMISSION_DENIED. Until `end` is called on the result, `onLost` is
+   * called if the caller loses the required role or its name changes. @internal
+   */
   admit(
     { headers: { authorization }, socket }: IncomingMessage,
     role: Role,
@@ -191,7 +201,10 @@ export class Guard {
     for (const unfollow of this.#unfollow) unfollow();
   }
 
-  /** The clients of a removed CA must do a new handshake. That handshake cannot resume an earlier TLS session. */
+  /**
+   * Handles changed certificate files. If a CA was removed, its clients must do a new handshake, which cannot resume an
+   * earlier TLS session.
+   */
   #onRenewal(material: Material): void {
     const before = this.#material;
     this.#material = material;
@@ -204,7 +217,7 @@ export class Guard {
 
   #review(): void {
     for (const review of [...this.#streams]) review();
-    // Their open calls continue, as long as they pass the periodic checks.
+    // The close is graceful: the open calls of these connections continue as long as they pass the periodic checks.
     for (const session of this.#sessions.keys()) if (this.#sessions.needsHandshake(session)) session.close();
   }
 
@@ -214,7 +227,7 @@ export class Guard {
       const refuse = (caller: Caller | undefined): void => {
         const error = refusalOf(method.path, role, caller);
         const peer = call.getPeer();
-        // Without the port, which differs for each connection.
+        // The key for rate-limiting the log leaves out the peer's port, which differs for each connection.
         const kind = `${peer.replace(/:\d+$/, "")} ${error.message}`;
         if (this.#mayLog(kind)) this.#env.logger.info({ peer, error: error.message }, "a call was refused");
         call.sendStatus(statusOf(error));
@@ -241,7 +254,8 @@ export class Guard {
             if (current?.role === caller.role && current.name === caller.name) return;
             isEnded = true;
             onCancel();
-            // Handlers and forwarded calls have copied the name and the role, so the client must open another stream.
+            // Handlers and forwarded calls have copied the caller's old name and role, so the stream must end even if
+            // the caller is still authorized. The client then opens a new stream.
             if (mayCall(current)) call.sendStatus(statusOf(callerChanged()));
             else refuse(current);
           };
@@ -254,7 +268,8 @@ export class Guard {
         }
         pass(metadata);
       };
-      // The status may wait behind answers that the client has not read, and until then the client can still send.
+      // Drop requests on a stream that has been ended. The final status may be queued behind answers that the client
+      // has not read, and until the client sees that status, it can still send.
       const onReceiveMessage = (message: unknown, pass: (message: unknown) => void): void => {
         if (!isEnded) pass(message);
       };
@@ -272,14 +287,20 @@ export class Guard {
   }
 }
 
-/** A token takes precedence, because the certificate may belong to the machine on which the caller works. */
+/**
+ * Returns the credentials that a call presents. A token takes precedence over the connection's certificate, because the
+ * certificate may belong to the caller's machine rather than to the caller.
+ */
 function shownOf(authorization: unknown, connection: Connection | undefined): Shown {
   if (connection !== undefined) connection.usesToken = authorization !== undefined;
   if (authorization !== undefined) return { token: BEARER.exec(String(authorization))?.[1] ?? "" };
   return connection && { connection };
 }
 
-/** Clients treat this like a lost connection: they call again, and are then checked against their current role. */
+/**
+ * Returns the error that ends a stream whose caller's role or name has changed. Clients treat it like a lost
+ * connection: they call again, and are then checked against their current role.
+ */
 function callerChanged(): OpError {
   return new OpError("DL_ERR_UNREACHABLE", "the stream has ended because its token has another role or name now");
 }
