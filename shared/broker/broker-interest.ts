@@ -1,8 +1,8 @@
 /**
  * Finds the subscriptions that match a subject. They are in a trie of subject tokens, with the wildcards `*` and `>`.
  *
- * Invariants: the result of the cache equals that of the trie, so every change clears the cache, which has a maximum
- * size. Empty branches are removed, so the memory use follows the number of subscriptions.
+ * Invariants: a cached match always equals the result of the trie, so every change clears the cache. The cache has a
+ * maximum size. Empty branches are removed, so the memory use follows the number of subscriptions.
  */
 
 /** A subscription. Of all subscriptions with the same `queue`, only one receives each message. */

@@ -7,7 +7,7 @@
  */
 import { Buffer } from "node:buffer";
 
-/** Invalid input. The client gets the message after -ERR, and its connection is closed. */
+/** Thrown for invalid input. The broker sends the error's message to the client in -ERR, and closes the connection. */
 export class ProtocolViolation extends Error {
   override readonly name = "ProtocolViolation";
 }
