@@ -2,8 +2,9 @@
  * The part of a Bus that does not depend on the broker: subscriptions, requests, splitting of large messages, status
  * and closing. The NATS bus and the simulated bus both use it, so that they behave in the same way.
  *
- * The owner of the link calls `linkUp`, `linkDown`, `receive`, `noResponders` and `subscriptionEnded`. All other
- * methods implement Bus.
+ * The code that manages the broker connection (a BusLink) calls `linkUp`, `linkDown`, `receive`, `noResponders` and
+ * `subscriptionEnded`. All other methods implement Bus.
+ *
  * Invariants:
  * - Nothing is buffered across a disconnect: without a link `publish` throws, and requests in flight are rejected.
  * - Only the matching request gets an answer. Reply subjects are random for each bus and numbered without reuse, so a
@@ -28,8 +29,8 @@ export interface BusLink {
   subscribe(sid: number, pattern: string): void;
   unsubscribe(sid: number): void;
   /**
-   * Calls `done` when the broker has handled all that was sent, and any errors for it have arrived; never if the link
-   * is lost.
+   * Calls `done` when the broker has processed everything that was sent so far, and any resulting errors have arrived.
+   * If the link is lost first, `done` is never called.
    */
   flush(done: () => void): void;
 }
@@ -46,7 +47,7 @@ export interface BusCoreOptions {
   readonly env: Pick<Env, "now" | "timers" | "random" | "crc32" | "logger">;
   /** Closes the link permanently. Called once, after all waiting requests were rejected. */
   readonly onClose: () => Promise<void>;
-  /** Implements Bus.move. Default: there is no other server. */
+  /** Implements `Bus.move`, which switches to another server. By default there is no other server. */
   readonly onMove?: () => boolean;
   /** Prefix of the subjects for answers. Default `_INBOX`. */
   readonly inboxPrefix?: string | undefined;
@@ -96,11 +97,11 @@ export class BusCore implements Bus {
     });
   }
 
-  // Called by the owner of the link.
+  // Called by the code that manages the broker connection.
 
   /**
-   * Must be called after connecting. Restores the subscriptions before anyone is notified. The link may replace another
-   * one: the bus then stays connected, but the answers to requests in flight are lost.
+   * Must be called after connecting. It restores the subscriptions before it notifies any listener. The new link may
+   * replace an existing link. In that case the bus stays connected, but the answers to requests in flight are lost.
    */
   linkUp(link: BusLink): void {
     if (this.#closing !== undefined) return;
@@ -162,7 +163,7 @@ export class BusCore implements Bus {
   subscriptionEnded(sid: number, reason: string): void {
     const pattern = this.#patternOf(sid);
     if (pattern === undefined || this.#link === undefined) return;
-    // As for a lost connection, the number of missed messages is unknown.
+    // Count one lost message. As with a lost connection, the real number of missed messages is unknown.
     if (this.#lostSubscriptions.first === undefined) this.#lost += 1;
     this.#lostSubscriptions.add(sid, pattern, reason);
   }
@@ -172,7 +173,7 @@ export class BusCore implements Bus {
     this.#notify();
   }
 
-  // Implementation of Bus.
+  // Implementation of the Bus interface.
 
   status(): BusStatus {
     const status = { connected: this.#link !== undefined, connects: this.#connects, lost: this.#lost };
@@ -268,7 +269,8 @@ export class BusCore implements Bus {
   #resubscribe(sids: readonly number[], handled: () => void): void {
     const link = this.#link;
     if (link === undefined) return;
-    // A link that cannot tell which subscription was refused reports all, so some may still exist.
+    // Unsubscribe first, because some of these subscriptions may still exist: a link that cannot tell which
+    // subscription was refused reports all of them as ended.
     for (const sid of sids) link.unsubscribe(sid);
     for (const sid of sids) {
       const pattern = this.#patternOf(sid);

@@ -184,7 +184,9 @@ export class Reassembler {
     }
   }
 
-  /** Drops everything, because missing parts will not arrive after the link was lost. */
+  /**
+   * Drops all incomplete payloads. It is called when the link is lost, because their missing parts will never arrive.
+   */
   clear(): void {
     const count = this.#partials.size;
     this.#partials.clear();
@@ -225,7 +227,7 @@ export class Reassembler {
     this.#onLost(1);
   }
 
-  /** Also remembers the message, so that a late or repeated part does not start it again. */
+  /** Removes an incomplete payload, and remembers its key so that a late or repeated part does not start it again. */
   #remove(key: string, partial: Unfinished): void {
     this.#partials.delete(key);
     this.#heldBytes -= partial.heldBytes;

@@ -1,4 +1,4 @@
-/** Exports of this folder: the control channel with its implementations, and subject names. */
+/** Exports of this folder: the message bus between masters and hosts, its implementations, and its subject names. */
 export { connectNats, type NatsAccess, natsAccess } from "./nats-access.js";
 export { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 export type { Bus } from "./port.js";

@@ -3,7 +3,7 @@
  * configuration denies them.
  *
  * Invariants: a subscription counts as lost until the broker has handled a new attempt without refusing it, so a broker
- * that keeps refusing never makes the bus look healthy. Attempts continue for as long as one is lost.
+ * that keeps refusing never makes the bus look healthy. Attempts continue for as long as any subscription is lost.
  */
 import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
@@ -24,9 +24,9 @@ const RETRY_MAX_MS = 5_000;
 
 export class LostSubscriptions {
   readonly #options: LostSubscriptionsOptions;
-  /** The patterns, by sid. */
+  /** The subject pattern of each lost subscription, by subscription id. */
   readonly #lost = new Map<number, string>();
-  /** The sids of the latest attempt that the broker has not refused so far. */
+  /** The ids of the subscriptions in the latest attempt to resubscribe that the broker has not refused so far. */
   #attempt = new Set<number>();
   #failures = 0;
   #timer: TimerHandle | undefined;
@@ -58,7 +58,10 @@ export class LostSubscriptions {
     if (isFirst) onChange();
   }
 
-  /** Must also be called for a new connection, because an attempt on the previous connection is never answered. */
+  /**
+   * Tries to restore all lost subscriptions. It must also be called after a reconnect, because an attempt that was made
+   * on the previous connection is never answered.
+   */
   retry(): void {
     this.#cancelTimer();
     if (this.#lost.size === 0) return;
@@ -69,7 +72,7 @@ export class LostSubscriptions {
     });
   }
 
-  /** The subscription works again, or nobody wants it any more. */
+  /** Stops treating a subscription as lost, because it works again or has been closed. */
   delete(sid: number): void {
     if (!this.#lost.delete(sid) || this.#lost.size > 0) return;
     this.#cancelTimer();

@@ -1,4 +1,4 @@
-/** Turns the NATS settings of a command or of an embedded host into a connection: reads and checks their files. */
+/** Creates a NATS connection from the settings of a CLI command or an embedded host, and checks the files they name. */
 import { readFileSync } from "node:fs";
 import { errorText, OpError } from "../errors.js";
 import { decodeText } from "../input/input-text.js";
@@ -18,8 +18,8 @@ export interface NatsAccess {
   /** Path of a file with an nkey seed. It is read again for each connection. Default: none. */
   readonly natsNkey?: string | undefined;
   /**
-   * Path of the CA certificate of the NATS servers. It enables TLS. A server that asks for a client certificate is
-   * shown that of `mutualTls`. Default: none.
+   * Path of the CA certificate of the NATS servers. It enables TLS. If a server asks for a client certificate, it gets
+   * the certificate in `mutualTls`. Default: none.
    */
   readonly natsCa?: string | undefined;
   /** Prefix of the reply subjects. `_INBOX.NAME` keeps replies private from other NATS users. Default `_INBOX`. */
@@ -47,7 +47,7 @@ export function connectNats(
     try {
       access = natsAccess(settings);
     } catch (error) {
-      // The file may be in the middle of its renewal, and its last content may still be valid.
+      // Keep the previous credentials: the file may be in the middle of being replaced, and they may still be valid.
       const { logger } = options.env;
       logger.debug({ error: errorText(error) }, "connecting to the message bus with the previous credentials");
     }
@@ -56,7 +56,10 @@ export function connectNats(
   return createNatsBus({ ...options, ...access, renewSecrets });
 }
 
-/** Throws DL_ERR_INVALID_CONFIG, which names the file and its expected content. */
+/**
+ * Reads the credential files and returns the options for the NATS bus. Throws DL_ERR_INVALID_CONFIG, which names the
+ * file and its expected content.
+ */
 export function natsAccess(settings: NatsSettings): Omit<NatsBusOptions, "servers" | "env" | "name"> {
   const {
     natsUser,
@@ -68,10 +71,10 @@ export function natsAccess(settings: NatsSettings): Omit<NatsBusOptions, "server
     natsInboxPrefix,
     natsTlsFirst = false,
   } = settings;
-  // Only checked here, because the NATS client reads the CA file itself, for every connection.
+  // The CA file is only validated here, not loaded, because the NATS client reads it itself for every connection.
   if (natsCa !== undefined) partOf("natsCa", natsCa, /-----BEGIN [A-Z ]*CERTIFICATE-----/, "PEM certificates");
   const { tlsCert: certFile, tlsKey: keyFile } = settings;
-  // It is shown only to servers that ask for a certificate.
+  // The certificate of this process is presented only to servers that ask for a client certificate.
   const own = certFile === undefined || keyFile === undefined ? {} : { certFile, keyFile };
   const tls = { ...(natsCa === undefined ? {} : { caFile: natsCa, ...own }), handshakeFirst: natsTlsFirst };
   return {
@@ -87,12 +90,14 @@ export function natsAccess(settings: NatsSettings): Omit<NatsBusOptions, "server
   };
 }
 
-/** The seed is on a separate line. Comments and PEM-like frames may surround it. */
+/** Matches an nkey seed, which is on a line of its own. Comments and PEM-like delimiter lines may surround it. */
 const SEED = /(?<=^[ \t]*)S[A-Z2-7]{57}(?=[ \t]*$)/m;
-/** Two framed values, the JWT and the seed. The NATS client requires \n as line ending. */
+/**
+ * Matches a creds file: the JWT and the seed, each between delimiter lines. The NATS client requires LF line endings.
+ */
 const CREDENTIALS = /^(?:.*?---\n[^\n]+\n\s*---){2}.*$/s;
 
-/** The part of the file that matches. Errors never quote the file, as it contains secrets. */
+/** Reads a file and returns the part that matches `part`. Errors never quote the file, because it contains secrets. */
 function partOf(key: string, path: string, part: RegExp, expected: string): string {
   let bytes: Uint8Array;
   try {

@@ -1,14 +1,14 @@
 /**
  * Implements Bus with NATS. This is the only file that uses the `nats` package.
  *
- * It reconnects by itself, with a new client each time. The client's own reconnect buffers messages and later sends
- * them in a stale burst, cannot be closed before the first connection, and stops permanently if a server refuses the
- * credentials.
+ * This file does its own reconnecting, with a new NATS client each time. The client's built-in reconnect is not used
+ * because it buffers messages and later sends them in a stale burst, cannot be closed before the first connection, and
+ * stops permanently if a server refuses the credentials.
  *
- * Invariants: there is one attempt or connection at a time, except that `move` opens the next connection before it
- * closes the current one. Attempts continue until `close`, with a random delay of 0.2 to 2 s. `close` leaves no socket
- * or timer behind, even if the broker hangs. Bytes waiting for the broker are limited by LIMITS.sendBufferBytesMax.
- * Losing the broker logs one warning, and reconnecting logs one message.
+ * Invariants: there is one attempt or connection at a time, except that `move`, which switches to another server, opens
+ * the next connection before it closes the current one. Attempts continue until `close`, with a random delay of 0.2 to
+ * 2 s. `close` leaves no socket or timer behind, even if the broker hangs. Bytes waiting for the broker are limited by
+ * LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and reconnecting logs one message.
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
@@ -23,7 +23,7 @@ import { identityOf, parseServer, probeServer, type ServerAddress, serverText } 
 export interface NatsBusOptions {
   /** `nats://host:port`, or several servers of one cluster. The address may contain credentials. */
   readonly servers: string | readonly string[];
-  /** Called when all servers have failed. Its result replaces them, unless it is empty. @internal */
+  /** Called when connecting to every server has failed. Its result replaces `servers`, unless it is empty. @internal */
   readonly findServers?: (() => Promise<readonly string[]>) | undefined;
   readonly env: Env;
   /** Name of this connection in the broker's monitoring. */
@@ -35,7 +35,7 @@ export interface NatsBusOptions {
   readonly nkeySeed?: string;
   /** Contents of a .creds file. */
   readonly creds?: string;
-  /** Called before each attempt to connect. Its result replaces these two options. @internal */
+  /** Called before each attempt to connect. Its result replaces the options `nkeySeed` and `creds`. @internal */
   readonly renewSecrets?: () => Pick<NatsBusOptions, "nkeySeed" | "creds">;
   readonly tls?: NatsTlsOptions;
   /** Prefix of the subjects for answers, for users who may only subscribe to certain subjects. Default `_INBOX`. */
@@ -44,7 +44,7 @@ export interface NatsBusOptions {
   readonly reconnectMinMs?: number;
   readonly reconnectMaxMs?: number;
   readonly connectTimeoutMs?: number;
-  /** A broker that does not answer two pings counts as lost. In milliseconds. Default 5000. */
+  /** Interval between pings, in milliseconds. A broker that misses two pings counts as lost. Default 5000. */
   readonly pingIntervalMs?: number;
 }
 
@@ -52,7 +52,7 @@ export interface NatsTlsOptions {
   readonly caFile?: string;
   readonly certFile?: string;
   readonly keyFile?: string;
-  /** The broker starts TLS immediately, before its greeting. */
+  /** True if the broker starts TLS immediately, before it sends its INFO greeting. */
   readonly handshakeFirst?: boolean;
 }
 
@@ -69,9 +69,12 @@ export function createNatsBus(options: NatsBusOptions): Bus {
 
 const PINGS_OUT_MAX = 2;
 const CLOSE_FLUSH_MS = 1000;
-/** A move skips a server that has not greeted within this time, because the link to it may be the one that is cut. */
+/**
+ * When the bus switches servers, it skips a server that has not sent its INFO greeting within this time, because the
+ * network path to that server may be the broken one.
+ */
 const MOVE_GREETING_MS = 1000;
-/** The client's code for every error of the server that is not about credentials or permissions. */
+/** The error code that the NATS client gives to every server error that is not about credentials or permissions. */
 const PROTOCOL_ERROR = "NATS_PROTOCOL_ERR";
 const REFUSED =
   "the message bus refuses the credentials; retrying. Set natsUser and natsPassword, natsToken, natsCreds or natsNkey";
@@ -99,14 +102,14 @@ class Connector {
   #current: NatsConnection | undefined;
   #running: Promise<void> = Promise.resolve();
   #moving: Promise<void> | undefined;
-  /** The connection that a move has made. It takes over when the current one has closed. */
+  /** The new connection that was opened to switch servers. It takes over when the current connection has closed. */
   #successor: Connected | undefined;
 
   constructor(options: NatsBusOptions, servers: readonly ServerAddress[]) {
     this.#options = options;
     this.#env = options.env;
     this.#servers = servers;
-    // A random first server, so that the processes of a deployment spread over the cluster.
+    // Start with a random server, so that the processes of a deployment are spread over the NATS cluster.
     this.#nextServer = options.env.random.int(servers.length);
     const { env, inboxPrefix } = options;
     this.core = new BusCore({ env, inboxPrefix, onClose: () => this.#stop(), onMove: () => this.#move() });
@@ -143,7 +146,10 @@ class Connector {
     return true;
   }
 
-  /** Never rejects. If no other server answers, the connection stays. */
+  /**
+   * Switches from the connection `from` to the next server that answers. If no other server answers, the current
+   * connection is kept. Never rejects.
+   */
   async #moveFrom(from: NatsConnection): Promise<void> {
     const [servers, first] = [this.#servers, this.#nextServer];
     const isWanted = (): boolean => this.#current === from && !this.#abort.signal.aborted;
@@ -162,7 +168,10 @@ class Connector {
     }
   }
 
-  /** Runs concurrently with the connection attempts, so that it delays neither them nor `close`. */
+  /**
+   * Asks `findServers` for a new list of servers. This runs concurrently with the connection attempts, so that it
+   * delays neither those attempts nor `close`.
+   */
   async #findServers(): Promise<void> {
     const { findServers } = this.#options;
     if (findServers === undefined || this.#isFinding || this.#abort.signal.aborted) return;
@@ -199,7 +208,10 @@ class Connector {
     }
   }
 
-  /** Returns when the connection is lost, with its successor if a move has ended it. */
+  /**
+   * Makes the bus use this connection until it closes. If it was closed in order to switch servers, returns the new
+   * connection.
+   */
   async #serve({ connection, server }: Connected): Promise<Connected | undefined> {
     const lost = connection.closed();
     if (this.#abort.signal.aborted) {
@@ -231,13 +243,14 @@ class Connector {
   async #watch(connection: NatsConnection, link: NatsLink): Promise<void> {
     try {
       for await (const status of connection.status()) {
-        // A denied subscription is reported to its own callback.
+        // A denied subscription is not handled here, because the client reports it to that subscription's callback.
         if (status.type === "error" && status.permissionContext?.operation !== "subscription") {
           const code = String(status.data);
           this.#env.logger.warn({ code }, "the message broker reports an error");
           if (code === PROTOCOL_ERROR) link.doubtSubscriptions();
         }
-        // The client waits until its last bytes are written, which never happens if the broker hangs.
+        // Destroy the socket, because the client would wait until its last bytes are written, which never happens if
+        // the broker hangs.
         if (status.type === "staleConnection") socketOf(connection)?.destroy();
       }
     } catch (error) {
@@ -255,8 +268,8 @@ class Connector {
   }
 
   /**
-   * The delay grows after each failure and is random, so that clients do not all reconnect to a restarted broker at the
-   * same moment.
+   * Waits before the next connection attempt. The delay grows after each failure, and is random so that clients do not
+   * all reconnect to a restarted broker at the same moment.
    */
   async #pause(): Promise<void> {
     if (this.#abort.signal.aborted) return;
@@ -349,22 +362,28 @@ class NatsLink implements BusLink {
   }
 
   /**
-   * The server has reported an error that names no subject. Most such errors end the connection. If it stays, the server
-   * has refused some subscription, as it does above `max_subscriptions`.
+   * Reports all subscriptions as ended, so that the bus renews them. It is called when the server has reported an error
+   * that names no subject. Most such errors close the connection. If the connection stays open, the server has refused
+   * some subscription, as it does above `max_subscriptions`.
    */
   doubtSubscriptions(): void {
     if (this.#connection.isClosed()) return;
     for (const sid of [...this.#unsubscribe.keys()]) this.#core.subscriptionEnded(sid, "the server reports an error");
   }
 
-  /** The client's errors pass through an async iterator, so they may arrive some promises later than the pong. */
+  /**
+   * Calls `done` in a later iteration of the event loop. The client delivers errors through an async iterator, so an
+   * error may arrive a few microtasks after the pong that completes the flush.
+   */
   #afterErrors(done: () => void): void {
     this.#env.timers.soon(() => {
       if (!this.#connection.isClosed()) done();
     });
   }
 
-  /** Must not throw, because the client would then stop reading permanently. */
+  /**
+   * Passes a received message to the bus. It must not throw, because the NATS client would then stop reading forever.
+   */
   #receive(sid: number, message: Msg): void {
     try {
       const frame = message.data;

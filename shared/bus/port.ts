@@ -1,7 +1,7 @@
 /**
- * The control channel: small messages between NodeHosts and masters, delivered at most once. Messages may be lost at
- * any time (broker restart, reconnect, slow consumer), so senders repeat requests that get no answer. Never used for
- * Raft.
+ * The message bus, which carries small control messages between NodeHosts and masters, delivered at most once. Messages
+ * may be lost at any time (broker restart, reconnect, slow consumer), so senders repeat requests that get no answer.
+ * Never used for Raft.
  *
  * The implementations must pass the suite in `suite.ts`: NATS (`nats-bus.ts`), with nats-server and with the embedded
  * broker, and the simulated bus (`sim-bus.ts`). They split payloads above the broker's limit; a message is lost if one
@@ -11,7 +11,10 @@
 export interface BusMessage {
   readonly subject: string;
   readonly payload: Uint8Array;
-  /** Why the sender is not verified. Absent if its signature is valid, or if this process has no certificate. */
+  /**
+   * The reason why the sender could not be verified. Absent if the message has a valid signature, or if this process
+   * has no certificate.
+   */
   readonly unverified?: string;
   /** Answers a `request`. Absent for published messages. Works only once, and never throws. */
   readonly respond?: (payload: Uint8Array) => void;
@@ -54,8 +57,8 @@ export interface Bus {
    */
   publish(subject: string, payload: Uint8Array): void;
   /**
-   * `subject` may contain the wildcard `*`, and `>` as last token. Survives reconnects, and is renewed if the broker ends
-   * it. `handler` must not throw.
+   * Subscribes to `subject`, which may contain the wildcard `*`, and `>` as its last token. The subscription survives
+   * reconnects, and is renewed if the broker ends it. `handler` must not throw.
    */
   subscribe(subject: string, handler: (message: BusMessage) => void): BusSubscription;
   /**

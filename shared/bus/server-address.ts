@@ -27,7 +27,7 @@ export interface ServerAddress {
 
 const DEFAULT_PORT = 4222;
 const GREETING = "INFO ";
-/** Sufficient for the greeting of a server that lists its whole cluster. */
+/** Maximum size of a server's INFO greeting. It is enough for a server that lists its whole cluster. */
 const GREETING_BYTES_MAX = 64 * 1024;
 
 /** Parses `host`, `host:port`, `nats://user:pass@host:port` or `tls://…`. Throws DL_ERR_INVALID_ADDRESS. */
@@ -55,8 +55,8 @@ export function serverText(server: ServerAddress): string {
 }
 
 /**
- * Returns the address without credentials, or undefined if it is invalid. With `machine`, the address is one that a
- * process on that machine uses, so a loopback address stands for that machine.
+ * Returns the server's address without credentials, or undefined if it is invalid. `machine` names the machine whose
+ * process uses this address. If it is given, it replaces a loopback host name in the result.
  */
 export function publicServer(text: string, machine?: string): string | undefined {
   try {
@@ -75,9 +75,9 @@ export interface ServerIdentity {
 }
 
 /**
- * Requires the certificate to contain the name or address of `server`. For an address Node would check `localhost`
- * instead, because an address cannot be a server name (RFC 6066). For loopback addresses a certificate for `localhost`
- * is accepted, too.
+ * Returns TLS options that require the server's certificate to contain `host`. For an IP address, Node would by default
+ * check `localhost` instead, because an IP address cannot be a TLS server name (RFC 6066). For loopback addresses, a
+ * certificate for `localhost` is accepted too.
  */
 export function identityOf({ host }: Pick<ServerAddress, "host">): ServerIdentity {
   const check = (_: string, certificate: PeerCertificate): Error | undefined => {
@@ -92,7 +92,10 @@ export interface ProbeOptions {
   readonly timers: Timers;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
-  /** False if TLS starts before the greeting. Then the handshake takes the place of the greeting. */
+  /**
+   * True to wait for the server's INFO greeting. False if TLS starts before the greeting, in which case the probe does
+   * the TLS handshake instead.
+   */
   readonly greeting: boolean;
   /** The client's certificate, for servers that ask for one. */
   readonly tls?: { readonly certFile?: string; readonly keyFile?: string } | undefined;
@@ -109,7 +112,8 @@ export interface ProbeResult {
 export function probeServer(server: ServerAddress, options: ProbeOptions): Promise<ProbeResult> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: server.host, port: server.port });
-    // Set once the server has greeted or finished its handshake. No later failure makes it count as unreachable.
+    // Set once the server has sent its greeting or finished the TLS handshake. After that, a failure no longer makes
+    // the server count as unreachable.
     let answer: ProbeResult | undefined;
     const answered = (offersTls: boolean, expectsTls: boolean): void => {
       const result = { address: socket.remoteAddress ?? server.host, offersTls };
@@ -155,8 +159,9 @@ export function probeServer(server: ServerAddress, options: ProbeOptions): Promi
 }
 
 /**
- * Sends no data, so it need not verify the server. Returns undefined if the certificate files are unusable. The real connection
- * will report that, and any TLS error. Destroying `socket` also ends the TLS connection.
+ * Completes a TLS handshake on `socket` and closes the connection. No data is sent, so the server need not be verified.
+ * Returns undefined if the certificate files are unusable; the real connection will report that problem, and any TLS
+ * error. Destroying `socket` also ends the TLS connection.
  */
 function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: ProbeOptions): Socket | undefined {
   const read = (file: string | undefined): Buffer | undefined => (file === undefined ? undefined : readFileSync(file));

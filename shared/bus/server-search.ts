@@ -3,13 +3,13 @@
  * a third server, so one broken route between two servers separates their clients, although every client is connected.
  *
  * Invariants: a process that receives its peers' messages stays where it is. The time between two moves is random, so
- * that two processes that are searching for each other do not move in lockstep. It doubles after each round, so that a
- * long outage causes few reconnects.
+ * that two processes that are searching for each other do not move in lockstep. That time doubles after every
+ * `MOVES_PER_ROUND` moves, up to a limit, so that a long outage causes few reconnects.
  */
 import type { Env } from "../env/env.js";
 import type { Bus } from "./port.js";
 
-/** Enough to try each server of a usual cluster. */
+/** Number of moves after which the delay doubles. It is enough to try each server of a typical NATS cluster. */
 const MOVES_PER_ROUND = 4;
 const DOUBLINGS_MAX = 2;
 const JITTER = 0.5;
@@ -21,7 +21,7 @@ export class ServerSearch {
   #moves = 0;
   #nextMs = Number.NEGATIVE_INFINITY;
 
-  /** `missed` names the expected senders, for the log. */
+  /** `missed` describes the processes from which messages are expected. It is used only in log messages. */
   constructor(bus: Pick<Bus, "move">, env: Pick<Env, "now" | "random" | "logger">, missed: string) {
     this.#bus = bus;
     this.#env = env;
@@ -29,8 +29,9 @@ export class ServerSearch {
   }
 
   /**
-   * Must be called regularly. `timeoutMs` is the silence after which the process moves, and the minimum time that it
-   * stays on a server.
+   * Moves to another server if necessary, and must be called regularly. `silentMs` is the time since the last message
+   * from a peer. The process moves once that reaches `timeoutMs`, which is also the minimum time that it stays on a
+   * server.
    */
   poll(silentMs: number, timeoutMs: number): void {
     const { now, random, logger } = this.#env;

@@ -1,15 +1,18 @@
 /**
  * Wraps the bus of a process that has a certificate: signs each message it sends, and verifies each one it receives.
+ * There are two modes:
  *
  * - "accept": a message without a valid signature is delivered with `unverified`. An invalid signature is treated like
  *   a missing one, because a forger can omit the signature.
- * - "require": such a message is dropped, and a request with such an answer fails.
+ * - "require": a message without a valid signature is dropped, and a request fails if its answer has no valid
+ *   signature.
  *
- * Replay protection needs no clock. Message numbers increase within one start of the sender, and the signature of an
- * answer includes its request. After a restart, a receiver does not know the last numbers. Then the fence of a request,
- * which names one start of the host, and the incarnation and sequence of a report protect against replays.
+ * Replay protection needs no clock. Each message has a number that increases for as long as the sending process runs,
+ * and the signature of an answer covers its request. A receiver that has restarted does not know the last numbers. In
+ * that case the content of the messages protects against replays: a request names the incarnation of the host that it
+ * is meant for, and a report carries its host's incarnation and a sequence number.
  *
- * Signatures do not distinguish hosts from masters, because both certificates have role `admin` everywhere.
+ * Signatures do not distinguish hosts from masters, because the certificates of both have the role `admin` everywhere.
  */
 import { createHash } from "node:crypto";
 import { ByteWriter } from "../codec/bytes.js";
@@ -33,7 +36,7 @@ interface Context {
   readonly kind: typeof MESSAGE | typeof ANSWER;
   /** For an answer: the subject of the request. */
   readonly subject: string;
-  /** For an answer: the signed text of the request, as the responder received it. */
+  /** For an answer: the signed bytes of the request (see `signedText`), as the responder received them. */
   readonly request: Uint8Array;
 }
 
@@ -62,7 +65,8 @@ const REMEDY =
 const SENDERS_MAX = 16_384;
 
 /**
- * Returns `bus` unchanged without `mutualTls`. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used.
+ * Wraps `bus` so that it signs and verifies messages. Without `mutualTls`, returns `bus` unchanged. Throws
+ * DL_ERR_INVALID_CONFIG if the certificate files cannot be used.
  */
 export function signedBus(
   bus: Bus,
@@ -128,7 +132,10 @@ class SignedBus implements Bus {
     throw new OpError("DL_ERR_PERMISSION_DENIED", `the answer to ${subject} is refused: ${why}; ${REMEDY}`);
   }
 
-  /** Renewed certificates are only loaded while there are subscriptions. Hosts and masters always have some. */
+  /**
+   * Subscribes, and verifies each message before `handler` gets it. Renewed certificates are loaded only while the bus
+   * has a subscription, which is always the case for hosts and masters.
+   */
   subscribe(pattern: string, handler: (message: BusMessage) => void): BusSubscription {
     const numbers = new Numbers();
     const inner = this.#bus.subscribe(pattern, (message) => this.#receive(message, numbers, handler));
@@ -187,9 +194,9 @@ class SignedBus implements Bus {
   }
 }
 
-/** The last message number of each incarnation of another process. */
+/** Remembers the last message number from each incarnation of each other process, in order to detect replays. */
 class Numbers {
-  /** The sender that has been silent longest is the first. */
+  /** The last number by sender. The sender that has been silent longest comes first. */
   readonly #last = new Map<string, number>();
 
   rises({ sender, number }: Mark): boolean {

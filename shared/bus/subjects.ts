@@ -10,7 +10,7 @@ const TOKEN = /^[A-Za-z0-9_-]{1,128}$/;
 const SUBJECT_TOKEN = /^[\x21-\x29\x2b-\x2d\x2f-\x3d\x3f-\x7e]+$/;
 const SUBJECT_CHARS_MAX = 512;
 
-/** For hosts that do not know their deployment id. The only subject without one. */
+/** The subject on which a host that does not know its deployment id asks for it. Only this subject has no such id. */
 export const DISCOVER_SUBJECT = "drumline.discover";
 
 /** From hosts to masters: full reports. */
@@ -34,14 +34,14 @@ export function hostSubject(deploymentId: number, hostId: string): string {
 }
 
 /**
- * From the first leader of a deployment to all hosts: report now. It has the form of a host's subject, so that the NATS
- * permissions of hosts allow subscribing to it.
+ * From the first leading master of a deployment to all hosts: a request to report immediately. The subject has the same
+ * form as `hostSubject`, so that the NATS permissions of hosts allow subscribing to it.
  */
 export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;
 }
 
-/** Subject for the answers of one discovery. */
+/** The subject for the answers to one request on DISCOVER_SUBJECT. `nonce` identifies that request. */
 export function discoverReplySubject(nonce: string): string {
   return `${DISCOVER_SUBJECT}.${token("nonce", nonce)}`;
 }
@@ -110,7 +110,7 @@ export function checkPattern(pattern: string): void {
   );
 }
 
-/** `*` matches one token; `>` at the end matches one or more. */
+/** True if the subject matches the pattern. `*` matches one token, and a final `>` matches one or more tokens. */
 export function subjectMatches(pattern: string, subject: string): boolean {
   if (!pattern.includes("*") && !pattern.endsWith(">")) return pattern === subject;
   const want = pattern.split(".");

@@ -29,7 +29,10 @@ export class WaitTable<V> {
     return this.#waits.has(key);
   }
 
-  /** Rejects with DL_ERR_TIMEOUT or DL_ERR_CANCELED, with `what` in the message. `key` must not be in use. */
+  /**
+   * Returns a promise that waits until `key` is settled. It rejects with DL_ERR_TIMEOUT or DL_ERR_CANCELED, with `what`
+   * in the message. `key` must not be in use.
+   */
   start(key: string, what: string, options: RequestOptions): Promise<V> {
     return new Promise((resolve, reject) => {
       const { signal, timeoutMs } = options;
@@ -48,7 +51,7 @@ export class WaitTable<V> {
     });
   }
 
-  /** Returns false if nothing waits for this key. */
+  /** Resolves the promise that waits for `key`. Returns false if there is none. */
   settle(key: string, value: V): boolean {
     const wait = this.#take(key);
     wait?.resolve(value);
@@ -65,7 +68,7 @@ export class WaitTable<V> {
     for (const key of [...this.#waits.keys()]) this.settle(key, value);
   }
 
-  /** Returns the number of rejected promises. */
+  /** Rejects all waiting promises, and returns how many there were. */
   failAll(makeError: () => Error): number {
     const keys = [...this.#waits.keys()];
     for (const key of keys) this.fail(key, makeError());
