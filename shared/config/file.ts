@@ -21,7 +21,7 @@ export interface FileEntry {
   readonly line: number;
 }
 
-/** Settings that name another file. */
+/** Settings whose value is the path of a file or directory. */
 const FILES: ReadonlySet<string> = new Set([
   "tlsDir",
   "tlsCa",
@@ -36,8 +36,8 @@ const FILES: ReadonlySet<string> = new Set([
 const EMPTY: ReadonlySet<string> = new Set(["", "~", "null", "Null", "NULL"]);
 
 /**
- * Throws DL_ERR_INVALID_CONFIG with the line. The caller loads the YAML parser, so that it is only loaded if there is a
- * file.
+ * Parses the file, and returns its top-level keys with their values and line numbers. Throws DL_ERR_INVALID_CONFIG,
+ * which names the line. The caller passes in the YAML parser, so that the parser is loaded only if there is a file.
  */
 export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<string, FileEntry> {
   const lineCounter = new yaml.LineCounter();

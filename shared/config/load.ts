@@ -1,7 +1,7 @@
 /**
  * Loads the configuration of a process. Precedence: flags, DRUMLINE_* variables, YAML file, defaults. All problems,
  * including unknown keys, are reported in one DL_ERR_INVALID_CONFIG with their origins. The file may contain settings
- * of the other kind of process, so that masters and NodeHosts can share it.
+ * of both masters and NodeHosts, so that both kinds of process can share it.
  */
 import * as yaml from "yaml";
 import { OpError } from "../errors.js";
@@ -31,7 +31,7 @@ export interface LoadedConfig<Kind extends ProcessKind> {
   readonly warnings: readonly string[];
 }
 
-/** The settings cannot be used. */
+/** Thrown if the settings are invalid. Its message lists all problems. */
 export class ConfigError extends OpError {
   /** Required settings that have no value. */
   readonly missing: readonly string[];
@@ -79,7 +79,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
 }
 
-/** Fills in the files of `tlsDir`, except those that have a setting of their own. */
+/** Sets `tlsCa`, `tlsCert` and `tlsKey` to the files in `tlsDir`, unless they are set explicitly. */
 function addTlsFiles(config: Configs[ProcessKind], origins: Record<string, string>): void {
   const missing = (["tlsCa", "tlsCert", "tlsKey"] as const).filter((key) => config[key] === undefined);
   if (config.tlsDir === undefined || missing.length === 0) return;
@@ -91,8 +91,8 @@ function addTlsFiles(config: Configs[ProcessKind], origins: Record<string, strin
 }
 
 /**
- * Warns about flags and variables that only the other kind of process knows. The file may contain such settings,
- * because masters and hosts share it.
+ * Returns warnings for flags and environment variables that are meant for a host but were given to a master, or the
+ * reverse. Such settings in the file cause no warning, because masters and hosts share the file.
  */
 function ofOtherKind(kind: ProcessKind, layers: readonly Layer[], origins: object): string[] {
   const other = kind === "master" ? "hosts" : "masters";
@@ -118,7 +118,7 @@ function flagLayer(flags: Readonly<Record<string, unknown>>): Layer {
   return layer;
 }
 
-/** Variables that are not settings of a process: the command reads them itself, or they are test switches. */
+/** DRUMLINE_* variables that are not settings of a process: the CLI reads them itself, or they are test switches. */
 const OTHER_ENV = /^DRUMLINE_(CONFIG|MASTER|TOKEN|JSON|TEST_.*)$/;
 
 /**
@@ -135,7 +135,8 @@ function envLayer(env: Readonly<Record<string, string | undefined>>, problems: s
   const known = new Map(allSettings().map(({ env: name, key }) => [name, key]));
   for (const [name, value] of Object.entries(env)) {
     if (!name.startsWith("DRUMLINE_") || value === undefined) continue;
-    // The Service `drumline-objects` sets a variable that has the name of a setting.
+    // Skip the address that Kubernetes sets for a Service named `drumline-objects`. Its variable,
+    // DRUMLINE_OBJECTS_PORT, collides with the setting `objectsPort`.
     if (name.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(value)) continue;
     const key = known.get(name);
     // Removes the line end of a value that was read from a file.
@@ -202,7 +203,10 @@ function mismatches(c: Configs[ProcessKind]): string[] {
   return problems;
 }
 
-/** Several hosts on one machine share these settings, so none of them may name a single host. */
+/**
+ * Checks the settings for running several hosts (`instances`) on one machine. All these hosts share the settings, so no
+ * setting may be specific to a single host.
+ */
 function instanceMismatches(c: Configs["nodehost"]): string[] {
   const problems: string[] = [];
   const { instances, ports, httpAddress } = c;

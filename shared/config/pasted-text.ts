@@ -1,6 +1,7 @@
 /**
- * Finds what copying from a web page, a chat or a word processor leaves in a YAML file. The parser takes these for ordinary
- * text, so its errors point at something else. Use this only to explain a file that is rejected anyway.
+ * Finds the stray characters that copying from a web page, a chat or a word processor leaves in a YAML file. The parser
+ * treats these characters as ordinary text, so its error messages point at something else. Use this check only to
+ * explain why a file is rejected, not to reject it.
  */
 
 const FENCE = /^[ \t]*(```|~~~)/;
@@ -8,7 +9,9 @@ const QUOTED_OR_COMMENT = /"(?:[^"\\]|\\.)*"|'[^']*'|(?<=^|[ \t])#.*/g;
 const UNUSUAL_SPACE = /(?! )[\p{Z}\p{Cf}]/u;
 const TYPOGRAPHIC_DASH = /(?<=^[ \t]*)[‐‑‒–—−•](?=\s)/;
 
-/** The first such mistake, as "line 3, column 1: …". It never quotes the file. */
+/**
+ * Describes the first copy-and-paste mistake in the text, as "line 3, column 1: …". The result never quotes the file.
+ */
 export function findPasteMistake(text: string): string | undefined {
   const lines = text.replace(/^\uFEFF/, "").split("\n");
   for (const [at, whole] of lines.entries()) {

@@ -33,10 +33,10 @@ export type ProcessKind = "master" | "nodehost" | "serve";
 /** Apps that every host offers by default. */
 export const DEFAULT_APPS: readonly string[] = ["kv", "kv-disk"];
 
-/** Distance of each port from `ports`. */
+/** The offset of each port from the base port, which is the setting `ports`. */
 export const PORT_OFFSETS = { raft: 0, api: 1, http: 2 } as const;
 
-/** More than any machine has cores. */
+/** Upper limit of the setting `instances`. It is higher than the number of cores of any machine. */
 const INSTANCES_MAX = 256;
 
 const file = (what: string) => text(`expected the path of ${what}`).optional();
@@ -225,7 +225,10 @@ export interface Configs {
   readonly serve: ServeConfig;
 }
 
-/** Settings that protect access or data. An empty value is an error, such as an unset variable in a template. */
+/**
+ * Settings that protect access or data, and so must not be empty in the file. An empty value may come from an unset
+ * variable in a template, and is an error.
+ */
 export const NEVER_EMPTY: ReadonlySet<string> = new Set([
   "tlsDir",
   "tlsCert",
@@ -262,7 +265,7 @@ export interface Setting {
   readonly flag: string;
   readonly env: string;
   readonly help: string;
-  /** As people would type it; "" if there is none. */
+  /** The default value as a user would type it, or "" if there is no default. */
   readonly defaultText: string;
 }
 

@@ -1,7 +1,7 @@
 /**
  * Times for failure detection and repair, on which hosts and masters must agree. All are derived from one setting,
- * `downAfter`: the silence after which the replicas of a host are replaced. Separate settings could contradict each
- * other, and then masters would consider all hosts dead.
+ * `downAfter`: how long a host may send no reports before its replicas are replaced. Separate settings could contradict
+ * each other, and then masters would consider all hosts dead.
  *
  * | downAfter | report | suspect | disconnected | peer evidence | warm-up | zombie hold |
  * |-----------|--------|---------|--------------|---------------|---------|-------------|
@@ -11,24 +11,27 @@
 export interface ControlTiming {
   /** Interval of the hosts' reports (± 10 %). */
   readonly reportIntervalMs: number;
-  /** After this silence no new replicas are placed on the host. */
+  /** A host that has not reported for this long gets no new replicas. */
   readonly suspectMs: number;
-  /** After this silence the host counts towards an outage, and operations that need it wait. */
+  /** A host that has not reported for this long counts towards an outage, and operations that need the host wait. */
   readonly disconnectedMs: number;
-  /** After this silence, and if shard leaders cannot reach the host either, its replicas are replaced. */
+  /** A host that has not reported for this long has its replicas replaced, if shard leaders cannot reach it either. */
   readonly downMs: number;
   /**
    * How long a shard leader must have been unable to reach a host before that counts as evidence that the host is down.
    */
   readonly peerEvidenceMs: number;
-  /** A new leading master plans nothing during this time, unless at most one machine is silent and shards have leaders. */
+  /**
+   * A master that has just become leader plans no changes for this long. It may start earlier if at most one machine is
+   * silent and the shards have leaders.
+   */
   readonly warmUpMs: number;
-  /** Time between stopping a replica that is not a member and removing its data. */
+  /** Time between stopping a replica that is not a member of its shard (a zombie) and deleting its data. */
   readonly zombieHoldMs: number;
 }
 
 export const DOWN_AFTER_DEFAULT_MS = 300_000;
-/** With a lower value one late report would make a host count as down. */
+/** The lowest allowed `downAfter`. With a lower value, one late report would make a host count as down. */
 export const DOWN_AFTER_MIN_MS = 2_000;
 export const DOWN_AFTER_MAX_MS = 86_400_000;
 

@@ -1,14 +1,14 @@
 /**
- * Finds the files that the setting `tlsDir` stands for. The directory either holds the files of one machine or caller,
- * or is the output of `drumline certificates`, which has a subdirectory for each. Commands load this file, so it must
- * stay small.
+ * Finds the certificate files for the setting `tlsDir`. The directory either contains the files of one machine or
+ * caller, or is the output of `drumline certificates`, which has a subdirectory for each machine and caller. CLI
+ * commands import this module, so it must stay small.
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { errorText, OpError } from "../errors.js";
 
 const CERTIFICATE = "tls.crt";
-/** Name of the certificate that commands use. */
+/** Name of the certificate that CLI commands use. */
 export const ADMIN_CERTIFICATE = "admin";
 
 /** The settings that `tlsDir` fills in. */

@@ -10,7 +10,7 @@ import { textProblem } from "../input/input-text.js";
 import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../input/origins.js";
 import { durationText, parseDuration } from "../text/duration.js";
 
-/** Creates a schema from `read`, which returns the value, or a Refused with the expected form. */
+/** Creates a zod schema from `read`, which returns the parsed value, or a Refused that describes the expected input. */
 function form<T>(read: (value: unknown) => T | Refused) {
   return z.unknown().transform((value, context) => {
     const result = read(value);
@@ -93,7 +93,9 @@ export const truth = form((value) => {
   return FALSE.includes(word) ? false : new Refused("expected true or false");
 });
 
-/** A name or path, without any change. Refuses likely mistakes, such as invisible characters or quotes. */
+/**
+ * A name or path, which is used exactly as given. Likely mistakes, such as invisible characters or quotes, are refused.
+ */
 export function text(expected: string) {
   return z
     .string({ error: expected })
@@ -104,7 +106,7 @@ export function text(expected: string) {
     });
 }
 
-/** A password. All characters are allowed except line ends, which come from the file that contained it. */
+/** A password or token. All characters are allowed except line breaks, which are left over from reading a file. */
 export function secret(expected: string) {
   return z
     .string({ error: expected })

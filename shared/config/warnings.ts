@@ -1,14 +1,14 @@
 /**
  * Finds settings that are valid, but have no effect, or probably not the effect that their author expects.
  *
- * Invariant: a warning changes nothing. A process that has started with a setting must start with it again, and find
- * its data where it left it.
+ * Invariant: a warning never rejects or alters a value. A process that once started with a setting must be able to
+ * restart with that setting, and find its data in the same place.
  */
 import { parseHostPort } from "../input/host-port.js";
 import { type Configs, NO_EFFECT, type ProcessKind, settingsOf } from "./schema.js";
 import { SECRETS } from "./secrets.js";
 
-/** Settings that only take effect together with another one. */
+/** Maps each setting that has an effect only together with another setting to that other setting. */
 const NEEDS: Readonly<Record<string, string>> = {
   backupSchedule: "backupDir",
   backupKeep: "backupDir",
@@ -16,13 +16,21 @@ const NEEDS: Readonly<Record<string, string>> = {
   tlsCheckNames: "tlsCa",
 };
 
-/** `$HOME`, `${HOME}`, `$(HOME)` of Kubernetes, `%HOME%`, and `~` or `~user` at the beginning. */
+/**
+ * Matches variables that a user may expect to be expanded: `$HOME`, `${HOME}`, Kubernetes' `$(HOME)`, `%HOME%`, and a
+ * leading `~` or `~user`.
+ */
 const VARIABLE = /\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|%[A-Za-z_]\w+%|^~[^/]*/;
-/** YAML allows a comment after a value, but the environment files of Docker and systemd do not. */
+/**
+ * Matches a trailing comment in a value. YAML allows a comment after a value, but the environment files of Docker and
+ * systemd do not, so there it becomes part of the value.
+ */
 const COMMENT = /\s#/;
 const SECOND_PAIR = /(^|\s)[\w./-]+=/;
 
-/** `origins` has "default" for the settings that are not given. Returns one line for each finding. */
+/**
+ * Returns one line for each warning. Settings whose entry in `origins` is "default" were not given, and are skipped.
+ */
 export function warningsOf(
   kind: ProcessKind,
   config: Configs[ProcessKind],
@@ -45,7 +53,7 @@ export function warningsOf(
   });
 }
 
-/** The address of a NATS server may begin with a user and a password. */
+/** True if the value contains a secret. That includes a NATS address that begins with a user and a password. */
 function holdsSecret(key: string, value: unknown): boolean {
   return SECRETS.has(key) || (key === "nats" && String(value).includes("@"));
 }
@@ -70,7 +78,9 @@ function labelWarnings(labels: Readonly<Record<string, string>>): string[] {
     .map(([key, value]) => `gives the one label ${key} the value ${JSON.stringify(value)}: separate labels by commas`);
 }
 
-/** `listenHost` does not apply to an explicit API or HTTP address. */
+/**
+ * Returns a warning for each explicit API or HTTP address that differs from `listenHost`, which does not apply to it.
+ */
 function unboundAddresses(config: Configs[ProcessKind]): string[] {
   return (["apiAddress", "httpAddress"] as const).flatMap((key) => {
     const address = config[key];
