@@ -61,7 +61,10 @@ export interface Files {
   syncDirectory(path: string): Promise<void>;
   /** Free space of the disk with this path. */
   freeBytes(path: string): Promise<number>;
-  /** Space of the file system with this path. ENOENT. Undefined if the implementation does not know the size. */
+  /**
+   * Size and free space of the file system that contains the path. Rejects with ENOENT if the path does not exist. The
+   * method is absent if the implementation does not know the size.
+   */
   space?(path: string): Promise<DiskSpace>;
 }
 

@@ -15,7 +15,10 @@ import type { DiskSpace, FileHandle, Files, OpenOptions } from "./port.js";
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
 
-/** On macOS O_DSYNC exists, but does not reach the medium. There fdatasync is F_FULLFSYNC (libuv). */
+/**
+ * True if O_DSYNC makes a write durable. On macOS the flag exists, but the data does not reach the storage medium.
+ * There fdatasync is used, which libuv implements with F_FULLFSYNC.
+ */
 const O_DSYNC_HONOURED = process.platform === "linux";
 
 export function createRealFiles(): Files {
@@ -23,8 +26,9 @@ export function createRealFiles(): Files {
 }
 
 /**
- * Counts like `df`: blocks that are reserved for root are not part of the size. The unit of the counts is `frsize`.
- * Older versions of Node report only `bsize`, which is usually the same, but 256 times as much on virtiofs.
+ * Returns the size and free space of a file system. As in `df`, blocks that are reserved for root are not part of the
+ * size. Blocks are counted in units of `frsize`. Older versions of Node report only `bsize`, which is usually the same,
+ * but is 256 times as large on virtiofs.
  */
 export async function diskSpace(path: string): Promise<DiskSpace> {
   const stats = await call<fs.StatsFs & { readonly frsize?: number }>((done) => fs.statfs(path, done));
@@ -49,7 +53,7 @@ class RealFiles implements Files {
     const target = absolute(path);
     const options = { recursive: true, mode: DIRECTORY_MODE } as const;
     const made = await call<string | undefined>((done) => fs.mkdir(target, options, done)).catch((error: unknown) => {
-      // For a full disk Node reports ENOENT here too. The synchronous call reports the real error.
+      // The asynchronous mkdir also reports ENOENT when the disk is full. Retry synchronously to get the real error.
       if (!isCode(error, "ENOENT")) throw error;
       return fs.mkdirSync(target, options);
     });
