@@ -1,17 +1,19 @@
 /** The errors for wrong arguments and options. */
 import { OpError } from "../errors.js";
 
-/** For a wrong argument of a call or a command. */
+/** Creates the error for an invalid argument of a call or a command. */
 export function invalid(what: string): OpError {
   return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }
 
-/** For a wrong setting, or a wrong option of a host. */
+/** Creates the error for an invalid setting, or an invalid option of a host. */
 export function invalidConfig(what: string): OpError {
   return new OpError("DL_ERR_INVALID_CONFIG", what);
 }
 
-/** For example `voters is "x", expected a number`. Not for values that may be secret. */
+/**
+ * Describes a wrong value, for example `voters is "x", expected a number`. Do not use it for values that may be secret.
+ */
 export function mismatch(name: string, value: unknown, expected: string): string {
   return `${name} is ${shown(value)}, expected ${expected}`;
 }

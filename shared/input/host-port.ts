@@ -4,7 +4,7 @@
  */
 
 export interface HostPort {
-  /** IPv6 without brackets. */
+  /** A host name or IP address. An IPv6 address has no brackets here. */
   readonly host: string;
   /** 0 if any free port may be used. */
   readonly port: number;
@@ -24,7 +24,9 @@ export interface Placed {
   readonly labels?: Readonly<Record<string, string>> | null | undefined;
 }
 
-/** Name of the host's machine: its label, or the host name in its address. */
+/**
+ * Returns the name of the machine that a host runs on: its label `machine`, or else the host name in its Raft address.
+ */
 export function machineOf({ labels, raftAddress }: Placed): string {
   return labels?.["machine"] || (parseHostPort(raftAddress ?? "")?.host ?? "");
 }
@@ -51,7 +53,7 @@ export function hostPortText(host: string, port: number | string): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
-/** True for names and addresses with which a machine reaches only itself. */
+/** True for loopback names and addresses: `localhost`, `::1` and `127.x.x.x`. */
 export function isLoopback(host: string): boolean {
   return /^(localhost|::1|127\.[\d.]+)$/i.test(host);
 }
@@ -76,7 +78,9 @@ export function parseMasterList(value: unknown): readonly string[] | undefined {
   return addresses.length > 0 && addresses.every((a) => parseHostPort(a) !== undefined) ? addresses : undefined;
 }
 
-/** Replaces the port of `address` by that of `bound`. Used to announce a port that was chosen when it was bound. */
+/**
+ * Returns `address` with the port of `bound`. It is used to announce a port that the operating system chose at binding.
+ */
 export function withPortOf(address: string, bound: string): string {
   return address.slice(0, address.lastIndexOf(":")) + bound.slice(bound.lastIndexOf(":"));
 }

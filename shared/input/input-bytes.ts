@@ -10,10 +10,13 @@ import { OpError } from "../errors.js";
 export type BytesInput = Uint8Array | string;
 
 const encoder = new TextEncoder();
-/** V8 keeps a Uint8Array of up to this length in its heap. The encoder always allocates a buffer outside of it. */
+/**
+ * Maximum length of a string that is encoded without TextEncoder. V8 keeps a Uint8Array of up to this length in its
+ * heap, whereas TextEncoder always allocates a buffer outside the heap.
+ */
 const SHORT_TEXT = 64;
 
-/** Throws DL_ERR_INVALID_ARGUMENT, with `name` as the argument's name in the message. */
+/** Converts a caller's argument to bytes. Throws DL_ERR_INVALID_ARGUMENT, whose message calls the argument `name`. */
 export function inputBytes(value: BytesInput, name: string): Uint8Array {
   if (value instanceof Uint8Array) return value;
   const given: unknown = value;
@@ -33,7 +36,10 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
   return shortAscii(given) ?? encoder.encode(given);
 }
 
-/** Like `inputBytes`, for bytes that are needed after the call has returned, when the caller may reuse its buffer. */
+/**
+ * Like `inputBytes`, but always returns a copy. Use it for bytes that are needed after the call has returned, when the
+ * caller may reuse its buffer.
+ */
 export function copiedInput(value: BytesInput, name: string): Uint8Array {
   return value instanceof Uint8Array ? copyBytes(value) : inputBytes(value, name);
 }

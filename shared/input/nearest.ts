@@ -1,4 +1,4 @@
-/** Finds the correct spelling for "did you mean …?". */
+/** Finds the word that a user probably meant, for "did you mean …?" hints. */
 
 const DISTANCE_MAX = 2;
 

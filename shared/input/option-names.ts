@@ -1,7 +1,7 @@
 /** Finds fields of an options object that are not options, and so would be ignored. */
 import { nearest } from "./nearest.js";
 
-/** The names of all options of a type. The compiler keeps such a list complete. */
+/** An object that has every option name of a type as a key. The compiler checks that no name is missing. */
 export type Names<Options> = Readonly<Record<keyof Options, true>>;
 
 export interface UnknownField {
@@ -10,7 +10,10 @@ export interface UnknownField {
   readonly meant: string | undefined;
 }
 
-/** A field with the value undefined counts as absent. `prefix` is put before all names of the result. */
+/**
+ * Returns the fields of `options` that are not in `names`. A field with the value undefined counts as absent. `prefix`
+ * is prepended to all names in the result.
+ */
 export function unknownFields(prefix: string, options: unknown, names: Readonly<Record<string, true>>): UnknownField[] {
   if (typeof options !== "object" || options === null) return [];
   return Object.keys(options)
