@@ -1,4 +1,4 @@
-/** The process of one instance, as its parent sees it. */
+/** The parent's view of the child process that runs one instance (one of several copies of a program on a machine). */
 import { fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { INSTANCE_COUNT_VARIABLE } from "../env/heap.js";
@@ -11,11 +11,11 @@ export interface ChildExit {
 }
 
 export interface ChildListener {
-  /** `facts` is the value that the instance passed to `sendReady`. */
+  /** Called when the instance is ready. `facts` is the value that it passed to `sendReady`. */
   ready(facts: unknown): void;
-  /** The value that the instance passed to `sendBehind`. */
+  /** Called when the instance reports, through `sendBehind`, whether its replicas are still catching up. */
   behind(isBehind: boolean): void;
-  /** The instance did not start. Its exit follows. */
+  /** Called when the instance could not start. `exited` is called afterwards. */
   failed(error: Error): void;
   exited(exit: ChildExit): void;
 }
@@ -52,7 +52,8 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     hasExited = true;
   };
   child.once("exit", (code, signal) => exited({ code, signal }));
-  // "error" also follows a message that could not be sent, because the process is exiting.
+  // "error" counts as an exit only if the process was never spawned. The event is also emitted for a message that could
+  // not be sent because the process is exiting.
   child.on("error", () => {
     if (child.pid === undefined) exited({ code: null, signal: null });
   });
@@ -64,7 +65,10 @@ export function startChild(program: URL, instance: number, listener: ChildListen
   };
 }
 
-/** The size of the thread pool must be set before Node starts; see deploy/launcher/command.cjs. */
+/**
+ * Returns the environment of a child process. The size of the thread pool is set here because it must be set before
+ * Node starts; see deploy/launcher/command.cjs.
+ */
 function environment(count: number): NodeJS.ProcessEnv {
   return { UV_THREADPOOL_SIZE: "16", ...process.env, [INSTANCE_COUNT_VARIABLE]: String(count) };
 }

@@ -9,12 +9,17 @@ export interface StartMessage {
   readonly data: unknown;
 }
 
-/** `notReady`: the instances that are not ready. Sent whenever that changes. */
+/**
+ * A message from the parent to an instance. `notReady` lists the numbers of the instances that are not ready, and is
+ * sent whenever that list changes.
+ */
 export type ToInstance = { readonly start: StartMessage } | { readonly notReady: readonly number[] };
 export type FromInstance =
   /** `facts` is the value that the instance passed to `sendReady`. */
   | { readonly event: "ready"; readonly facts: unknown }
-  /** While `isBehind`, the instance runs, but the others are told that it is not ready. */
+  /**
+   * While `isBehind` is true, the instance is running but catching up, and all instances are told that it is not ready.
+   */
   | { readonly event: "behind"; readonly isBehind: boolean }
   | { readonly event: "failed"; readonly failure: Failure };
 
@@ -39,7 +44,7 @@ function unpackFailure(code: string, message: string, cause: unknown): Error {
   return new OpError(code, message.startsWith(prefix) ? message.slice(prefix.length) : message, options);
 }
 
-/** Undefined for messages of the program itself. */
+/** Parses an IPC message from an instance. Returns undefined for other messages, which belong to the program itself. */
 export function parseFromInstance(
   message: unknown,
 ): { readonly facts: unknown } | { readonly isBehind: boolean } | { readonly error: Error } | undefined {
@@ -51,7 +56,7 @@ export function parseFromInstance(
   return { error: unpackFailure(String(failure.get("code")), String(failure.get("message")), failure.get("cause")) };
 }
 
-/** Undefined for messages of the program itself. */
+/** Parses an IPC message from the parent. Returns undefined for other messages, which belong to the program itself. */
 export function parseToInstance(message: unknown): ToInstance | undefined {
   const fields = fieldsOf(message);
   const notReady = fields.get("notReady");

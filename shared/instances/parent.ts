@@ -1,13 +1,15 @@
-/** The parent of an instance, as the process of the instance sees it. */
+/** The interface through which the process of an instance talks to the parent process that started it. */
 import { OpError } from "../errors.js";
 import { type FromInstance, packFailure, parseToInstance, type StartMessage } from "./messages.js";
 
 export interface Parent extends StartMessage {
-  /** Instances of this machine that are not ready. */
+  /** The numbers of the instances on this machine that are not ready. */
   readonly notReady: readonly number[];
-  /** `facts` go to `onReady` of the supervisor. */
+  /** Tells the parent that this instance is ready. `facts` is passed to the supervisor's `onReady`. */
   sendReady(facts?: unknown): void;
-  /** While an instance is catching up, it stays in `notReady`, even after `sendReady`. */
+  /**
+   * Tells the parent whether this instance is catching up. While it is, it stays in `notReady`, even after `sendReady`.
+   */
   sendBehind(isBehind: boolean): void;
   /** Tells the parent why this instance did not start. Resolves when the process may exit. */
   sendFailure(error: unknown): Promise<void>;
@@ -39,7 +41,7 @@ export async function awaitParent(): Promise<Parent> {
   };
 }
 
-/** Resolves even if the parent has exited. */
+/** Sends a message to the parent. The promise resolves even if the parent has exited. */
 function send(message: FromInstance): Promise<void> {
   return new Promise((resolve) => {
     if (process.connected === true && process.send !== undefined) process.send(message, () => resolve());

@@ -1,6 +1,6 @@
 /**
- * Directories and ports of several hosts on one machine. Instance 1 uses the same directory and ports as a single host,
- * so instances can be added to a host with data and removed again.
+ * Directories and ports of several hosts (instances) on one machine. Instance 1 uses the same directory and ports as a
+ * host that runs alone. So further instances can be added to a host that already has data, and be removed again.
  */
 import { readdir } from "node:fs/promises";
 import { availableParallelism } from "node:os";
@@ -12,7 +12,9 @@ import { hostPortText, parseHostPort } from "../input/host-port.js";
 /** Distance between the base ports of two instances. */
 const PORT_STEP = 10;
 const FOLDER = "instances";
-/** From this number of cores on, one core is left to clients, snapshots and the system. */
+/**
+ * On a machine with at least this many cores, one core is left free for clients, snapshots and the operating system.
+ */
 const MANY_CORES = 3;
 const INSTANCE_BYTES = 512 * 2 ** 20;
 
@@ -21,13 +23,14 @@ export function instanceDirectory(directory: string, instance: number): string {
   return instance === 1 ? directory : join(directory, FOLDER, String(instance));
 }
 
-/** Port of an instance; 0 stays 0, any free port. */
+/** Returns the port of an instance, given the port of instance 1. Port 0, which means any free port, stays 0. */
 export function instancePort(port: number, instance: number): number {
   return port === 0 ? 0 : port + PORT_STEP * (instance - 1);
 }
 
 /**
- * `host:port` of an instance. Returns an invalid address unchanged; opening it fails with an error that names it.
+ * Returns the `host:port` of an instance, given the address of instance 1. An invalid address is returned unchanged, so
+ * that opening it fails with an error that names it.
  */
 export function instanceAddress(address: string, instance: number): string {
   const parsed = parseHostPort(address);
@@ -35,8 +38,8 @@ export function instanceAddress(address: string, instance: number): string {
 }
 
 /**
- * Labels of an instance. All have the label `machine`, because they fail together. A label `name` gets the number of
- * the instance, because it must name one host.
+ * Returns the labels of an instance. All instances get the same label `machine`, because they fail together. From
+ * instance 2 on, the instance number is appended to the label `name`, because a name must identify one host.
  */
 export function instanceLabels(
   labels: Readonly<Record<string, string>> | undefined,
@@ -54,7 +57,10 @@ export function instanceLabels(
 /** Reads the id of the host in a data directory. Undefined if it has none. */
 export type ReadHostId = (directory: string) => Promise<string | undefined>;
 
-/** The highest instance above `count` whose directory holds a host; `count` if there is none. */
+/**
+ * Returns the highest instance number above `count` whose directory contains a host's data, or `count` if there is
+ * none.
+ */
 export async function lastInstance(directory: string, count: number, readHostId: ReadHostId): Promise<number> {
   const names = await readdir(join(directory, FOLDER)).catch(() => []);
   const further = names.filter((name) => /^[1-9]\d{0,3}$/.test(name)).map(Number);
@@ -87,7 +93,7 @@ export function instancesForMachine(cores = availableParallelism(), memoryBytes 
   return Math.max(1, Math.min(instancesForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));
 }
 
-/** One instance for each core; one core fewer from three cores on. */
+/** Returns the number of instances to run: one per core, minus one if there are three or more cores. */
 export function instancesForCores(cores = availableParallelism()): number {
   return cores < MANY_CORES ? cores : cores - 1;
 }

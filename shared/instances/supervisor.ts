@@ -28,9 +28,9 @@ export interface SupervisorOptions {
 interface Instance {
   readonly number: number;
   child: Child | undefined;
-  /** Undefined while it is not ready. */
+  /** The time at which the instance became ready. Undefined while it is not ready. */
   readySinceMs: number | undefined;
-  /** It runs, but its replicas have not caught up. */
+  /** True if the instance is running, but its replicas have not caught up. */
   isBehind: boolean;
   /** Why the last start failed, if the process said so. */
   failure: Error | undefined;
@@ -41,8 +41,8 @@ interface Instance {
 
 export class Supervisor {
   /**
-   * Resolves when all instances are ready for the first time. Rejects if every instance failed before any was ready:
-   * then they probably share one cause, and none is restarted.
+   * Resolves when all instances are ready for the first time. Rejects if every instance failed before any was ready. In
+   * that case the failures probably have a common cause, so no instance is restarted.
    */
   readonly ready: Promise<void>;
   readonly #options: SupervisorOptions;
