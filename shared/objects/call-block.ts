@@ -1,11 +1,14 @@
 /**
- * The packed form of calls of objects, and of their answers. The calls of one turn for one shard are sent as one block,
- * so that neither side needs a Protobuf message per call. Their common fields are in the block's header
- * (ObjectBlockRequest in proto/objects.proto). Fields are written as in value.ts.
+ * The packed encoding of object calls and their answers. The calls that a client makes to one shard at about the same
+ * time are sent as one block, so that neither side needs a Protobuf message per call. Their common fields are in the
+ * block's header (ObjectBlockRequest in proto/objects.proto). Fields are encoded as in value.ts.
  *
- *   call    varint method, text key, bytes of the arguments, varint number of its id (0: it has none); unless that is 0,
- *           varint latest time. Methods are numbered from 0 as they first occur, where text type and text name follow
- *   answer  varint position of its call, varint log index, text refusal ("": it returned), bytes of the value
+ * A call consists of: varint method number, text key, bytes of the arguments, and varint number of its call id (0 if it
+ * has no id). If it has an id, the varint deadline (`latestMs`) follows. Methods are numbered from 0 in the order of
+ * their first use, and at that first use the method number is followed by text type and text name.
+ *
+ * An answer consists of: varint position of its call in the block, varint log index, text refusal ("" if the call
+ * returned normally), and bytes of the value.
  */
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
@@ -29,7 +32,10 @@ export interface BlockHeader {
 
 type MethodName = Pick<ObjectCall, "type" | "name">;
 
-/** False for a call that needs a role or a field that a block lacks, and for an id that packing would alter. */
+/**
+ * True if the call can be sent in a block. It cannot if it needs a role or a field that a block does not carry, or if
+ * packing would alter its id.
+ */
 export function isPackable(call: ObjectCall): boolean {
   const { id, type, args } = call;
   if (args.length > PACKED_BYTES_MAX || isOperationCall(call) || typeForBrowser(type) !== undefined) return false;
@@ -47,7 +53,8 @@ export class CallPacker {
   readonly #writer = new ValueWriter(Number.POSITIVE_INFINITY, 16 * USUAL_BYTES);
   readonly #methods: MethodName[] = [];
   /**
-   * The highest `confirmed` of the calls. It is valid for all of them, because a client never withdraws a confirmation.
+   * The highest `confirmed` (the call number up to which the client has received its answers) of the added calls. The
+   * value is valid for all calls of the block, because a client never withdraws a confirmation.
    */
   confirmed = 0;
 
@@ -78,8 +85,8 @@ export class CallPacker {
 }
 
 /**
- * The arguments are views into `bytes`. Throws MalformedError for invalid bytes, or if there are not exactly `count`
- * calls.
+ * Decodes the calls of a block. Their arguments are views into `bytes`. Throws MalformedError for invalid bytes, or if
+ * there are not exactly `count` calls.
  */
 export function unpackCalls(header: BlockHeader, count: number, bytes: Uint8Array): ObjectCall[] {
   if (count < 1 || count > LIMITS.blockCallsMax) {
@@ -113,7 +120,10 @@ export function packAnswer(w: ValueWriter, position: number, { index, refusal = 
   w.varint(position).varint(index).text(refusal).blob(value);
 }
 
-/** The values are views into `bytes`. Throws MalformedError, possibly after some answers. */
+/**
+ * Decodes the answers of a block, and calls `take` for each. The values are views into `bytes`. Throws MalformedError
+ * for invalid bytes, possibly after some answers have been passed to `take`.
+ */
 export function unpackAnswers(
   bytes: Uint8Array,
   take: (position: number, index: number, refusal: string, value: Uint8Array) => void,

@@ -5,13 +5,13 @@
  * of warnings.
  */
 
-/** Limits the memory for a program that makes its calls from generated code. */
+/** Maximum number of warnings that are remembered. It bounds the memory use if the calls come from generated code. */
 const WARNINGS_MAX = 100;
 
-/** Takes the text of a warning. */
+/** A callback that receives the text of a warning. */
 export type OnWarning = (text: string) => void;
 
-/** The stack at a call. Its text is made only when it is read. */
+/** The stack trace at a call. V8 formats `stack` as a string only when it is read. */
 export interface CallSite {
   readonly stack?: unknown;
 }
@@ -33,7 +33,7 @@ export function warnProcess(text: string): void {
   process.emitWarning(text, "DrumlineWarning");
 }
 
-/** Remembers the warnings that were given. */
+/** Remembers the warnings that were already emitted, so that each is emitted only once. */
 export class CallWarnings {
   readonly #given = new Set<string>();
 

@@ -1,4 +1,6 @@
-/** The types of the change feed: what its readers get, and what a client and a shard exchange for it. */
+/**
+ * The types of the change feed: what its readers receive, and the requests and answers between a client and a shard.
+ */
 import type { CollectionDefinition } from "./collection.js";
 import type { ObjectDefinition } from "./define.js";
 import type { BacklogAnswer, BacklogRequest } from "./feed-backlog.js";
@@ -10,7 +12,7 @@ export interface ChangesOptions<Type extends ObjectDefinition | string = ObjectD
   readonly after?: string | undefined;
   /** Definitions or names of the types to deliver. Default: all types. */
   readonly types?: readonly Type[] | undefined;
-  /** Ends the loop, without an error. */
+  /** Aborting this signal ends the iteration without an error. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -35,7 +37,7 @@ export type ObjectChange<Type = string> =
 export interface RemovedObject {
   readonly type: string;
   readonly key: string;
-  /** A log index at which the object did not exist. */
+  /** A log index of the object's shard at which the object did not exist. */
   readonly revision: number;
   readonly removed: true;
 }
@@ -79,18 +81,21 @@ export interface ChangeLogStatus {
   readonly sinceMs: number;
 }
 
-/** Asks a shard for its next changes. */
+/** A client's request for the next changes of one shard. */
 export interface ChangesRequest extends BacklogRequest {
   /**
-   * The position from the last page of this shard, or of its ancestor. Without it, the page is empty, and its position
-   * begins the listing of existing objects.
+   * The position from the last page of this shard, or of the shard from which it was split. If it is undefined, the
+   * answer is an empty page whose position starts the listing of all existing objects.
    */
   readonly position: Uint8Array | undefined;
-  /** The shard's slots. They are needed because, after a split, a child's log also has the items of its sibling. */
+  /**
+   * The shard's range of slots (keys are hashed to slots). The range is needed because after a split, the change log of
+   * each new shard also contains items of the other new shard.
+   */
   readonly firstSlot: number;
   readonly lastSlot: number;
   readonly types: readonly string[] | undefined;
-  /** Also returns the remaining fields of an export, such as timers and alarms. */
+  /** If true, each change also has the other fields of an exported object, such as its timers and alarm. */
   readonly asRecords: boolean;
 }
 

@@ -1,25 +1,27 @@
 /**
- * The position of a reader of `follow`, and its text form, the cursor. Browser clients load this file too.
+ * The position of a client that follows a collection (`follow`), and its string form, the cursor. Browser clients load
+ * this file too.
  *
- * Invariant: a cursor is the id of the row's server-sent event, which hosts of all versions must read. `follow` delivers
- * only rows with integer keys, so its `after` never takes a string as a key.
+ * Invariant: a cursor is also the id of the row's server-sent event, which hosts of all versions must be able to parse.
+ * `follow` delivers only rows with integer keys, so a string in its option `after` is always a cursor and never a key.
  */
 import { invalid } from "../input/arguments.js";
 
 /** Maximum of the option `last`. */
 export const LAST_ROWS_MAX = 10_000;
 
-/** A reader's position. */
+/** The position of a `follow` reader in a collection. */
 export interface Position {
   /**
-   * Identifies this incarnation of the object: the `born` of its collection. 0 until the reader has seen a collection.
+   * Identifies the collection, so that a reader notices when the object was removed and created again. It is the `born`
+   * value of the collection, or 0 until the reader has seen a collection.
    */
   born: number;
   after: number;
   /** Number of rows before the end at which the reader begins. Undefined once a host has resolved that to a key. */
   last?: number | undefined;
   readonly untilRemoved?: boolean | undefined;
-  /** The reader has seen the object, which may have had no row yet. */
+  /** True if the reader has seen that the object exists, even if the object had no row yet. */
   hasExisted?: boolean | undefined;
 }
 
@@ -29,19 +31,22 @@ export function cursorOf(born: number, key: number): string {
   return `${born}-${key}`;
 }
 
-/** Undefined if the text is not a cursor. */
+/** Parses a cursor. Returns undefined if the string is not a valid cursor. */
 export function readCursor(text: string): Position | undefined {
   const [, born = NaN, after = NaN] = /^(\d{1,16})-(\d{1,16})$/.exec(text)?.map(Number) ?? [];
   return isCount(born) && isCount(after) ? { born, after } : undefined;
 }
 
-/** The cursor is not enumerable, so a row compares and serializes as its key and value. */
+/**
+ * Creates the row that `follow` yields. Its `cursor` is not enumerable, so the row compares and serializes as just its
+ * key and value.
+ */
 export function rowOf(born: number, key: number, value: unknown): { key: number; value: unknown; cursor: string } {
   const row = { key, value, cursor: cursorOf(born, key) };
   return Object.defineProperty(row, "cursor", { enumerable: false });
 }
 
-/** Checks the values of the options of `follow`. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Validates the options of `follow`, and returns the position at which to start. Throws DL_ERR_INVALID_ARGUMENT. */
 export function startOf({ after, last, untilRemoved, signal }: Readonly<Record<string, unknown>>): Position {
   const key = after === undefined ? 0 : after;
   const position = isCount(key) ? { born: 0, after: key } : typeof key === "string" ? readCursor(key) : undefined;

@@ -1,6 +1,6 @@
 /**
- * The errors for a call whose deadline (`latestMs`) has passed on its shard, or is too far ahead. They tell the client
- * the shard's time.
+ * The errors for a call whose deadline (`latestMs`) has passed on its shard, or is too far in the future. The errors
+ * tell the client the shard's time.
  */
 import { PHRASES } from "../codec/older-peers.js";
 import { type ErrorFields, isOpError, OpError } from "../errors.js";
@@ -11,13 +11,13 @@ function fieldsOf(latestMs: number, now: number): ErrorFields {
   return { reason: "deadline", lateMs: Math.round(now - latestMs) };
 }
 
-/** The error for a call whose latest time has passed. `what` names the call, and `now` is the shard's time. */
+/** Creates the error for a call whose deadline has passed. `what` names the call, and `now` is the shard's time. */
 export function tooLate(what: string, { number, latestMs }: CallId, now: number): OpError {
   const detail = `${what}, call ${number}${PHRASES.late(now - latestMs)}`;
   return new OpError("DL_ERR_CALL_EXPIRED", detail, { fields: fieldsOf(latestMs, now) });
 }
 
-/** Throws if the shard would have to keep the answer of the call for too long. */
+/** Throws if the call's deadline is so far in the future that the shard would have to store its answer for too long. */
 export function checkNotTooFar({ latestMs }: CallId, now: number): void {
   if (latestMs - now <= 2 * LIMITS.objectCallLatestMs) return;
   const detail = `${PHRASES.tooFar(Math.round((latestMs - now) / 1000))} 300 s`;

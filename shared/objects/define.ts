@@ -1,6 +1,6 @@
 /**
- * `defineObject` and `Refusal`: how applications describe replicated objects. The types of a definition are enough for
- * a client, which never runs it.
+ * `defineObject` and `Refusal`, with which applications describe replicated objects. A client needs only the TypeScript
+ * types of a definition, and never runs its code.
  */
 
 import { detailOf, errorText, isOpError } from "../errors.js";
@@ -29,7 +29,7 @@ import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree
 export { isRefusal, Refusal } from "./refusal.js";
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
 
-/** Queries run synchronously, so one that returns a promise does not compile. */
+/** Makes a query that returns a promise a compile error, because queries must run synchronously. */
 type Synchronous<M> = {
   readonly [K in keyof M]: M[K] extends (...args: never[]) => never
     ? M[K]
@@ -40,17 +40,18 @@ type Synchronous<M> = {
 
 type None = Readonly<Record<never, never>>;
 
-/** Gives the parameters of methods the types of their schemas. */
+/** Types the parameters of each method according to the method's schemas in `args`. */
 type Checked<Context, Args> = {
   readonly [K in keyof Args]?: (context: Context, ...args: ArgumentsOf<Args[K], "output">) => unknown;
 };
 
 /**
- * Names that are special in JavaScript or for callers. For example, a handle with `then` would be treated as a promise.
+ * Names that methods, collections, indexes and effects must not have, because they are special in JavaScript or on a
+ * handle. For example, a handle with a method `then` would be treated as a promise.
  */
 const RESERVED: readonly string[] = ["", "then", "watch", "toJSON", "constructor", "prototype", "__proto__"];
 const NAME = /^[A-Za-z][\w.-]{0,63}$/;
-/** Names of collections, indexes and effects. */
+/** The pattern for the names of collections, indexes and effects. */
 const PART_NAME = /^\P{C}{1,64}$/u;
 const KEY_CHARS_MAX = 1024;
 const SCHEMAS =
@@ -128,9 +129,9 @@ export function defineObject<
         /** Converts the states of older versions. Each step returns a state of its version: `{ 2: (old) => … }`. */
         migrate?: Migration<NoInfer<State>, { readonly key: string }>;
         /**
-         * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`,
-         * `find` and `exists` ask with key "", name "keys" and the initial state. `exists` with a `caller` asks
-         * with the key, name "exists" and the state of the object.
+         * Returns true if the caller may call the command or query `name`, or follow the collection `name`. For `keys`,
+         * `find` and `exists`, this function is called with the key "", the name "keys" and the initial state. For
+         * `exists` with a `caller`, it is called with the object's key, the name "exists" and the object's state.
          */
         authorize?(
           caller: string | undefined,
@@ -143,9 +144,9 @@ export function defineObject<
         /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */
         readonly collections?: Collections;
         /**
-         * For `find`: `{ version, value }`, where `value` is a function from the state to a value, or to `undefined`.
-         * Raise `version` when the values change. An index that is a plain function is rebuilt for each version of the
-         * type.
+         * Secondary indexes for `find`. Each is `{ version, value }`, where `value` maps the state to the indexed
+         * value, or to `undefined`. Raise `version` when you change what `value` returns. An index that is a plain
+         * function is rebuilt for each version of the object type.
          */
         readonly indexes?: Indexes & NoInfer<IndexDefinitions<State>>;
         // TypeScript 5.5 needs `Methods` here to know the type of the context.
@@ -153,7 +154,7 @@ export function defineObject<
           Methods<QueryContext<State, NoInfer<Collections>>> &
           Synchronous<Queries> &
           NoInfer<Checked<QueryContext<State, Collections>, Args>>;
-        /** Commands that only messages, replies, timers and effects may run. */
+        /** Commands that clients cannot call. Only messages, replies, timers and effects may run them. */
         readonly internal?: readonly (Internal & NoInfer<CommandName>)[];
       } & InferredFrom<
           Parts,
@@ -249,7 +250,8 @@ function checkCollections(name: string, parts: { collections?: unknown; version?
       }
       checkSteps(`${name}: migrate of collections.${what}`, value["migrate"], parts.version ?? 1);
     }
-    // The names must differ, because `authorize` gets only the name.
+    // A followable collection must not share its name with a method, because `authorize` gets only the name and could
+    // not tell them apart.
     if (value["follow"] && Object.hasOwn(methods, what)) {
       throw invalid(`${name}: ${what} is both a collection to follow and a command or query: rename one of them`);
     }
@@ -331,8 +333,8 @@ export function checkState(state: unknown, what: string): Tree {
 }
 
 /**
- * Returns a copy that behaves like a stored state: no part of it is frozen, referenced twice, or shared with the
- * application. Throws DL_ERR_INVALID_ARGUMENT.
+ * Returns a deep copy of `state` as it would be after storing and loading it: no part of the copy is frozen, referenced
+ * twice, or shared with the application. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function storedForm(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): Tree {
   if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
@@ -340,8 +342,8 @@ export function storedForm(state: unknown, what: string, { exact, strict }: Omit
 }
 
 /**
- * Validates the initial state. A part that would not be stored, such as a getter, only causes a warning, because a
- * module that throws here would stop its hosts.
+ * Validates the initial state. A part that would not be stored, such as a getter, only causes a warning, because an
+ * exception while the module loads would stop the hosts that run it.
  */
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);
@@ -370,7 +372,7 @@ function checkFunction(what: string, run: unknown): void {
   }
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Throws DL_ERR_INVALID_ARGUMENT unless `key` is a valid object key: a well-formed string of limited length. */
 export function checkKey(key: unknown): asserts key is string {
   if (typeof key === "string" && key.length <= KEY_CHARS_MAX && key.isWellFormed()) return;
   const expected = `expected a string of up to ${KEY_CHARS_MAX} characters`;
@@ -380,12 +382,12 @@ export function checkKey(key: unknown): asserts key is string {
   throw invalid(`key ${start} has half of a surrogate pair: cut strings only between whole characters`);
 }
 
-/** True for values made by `defineObject`, or of the same form by another copy of this package. */
+/** True for a definition made by `defineObject`, including that of another copy of this package. */
 export function isObjectDefinition(value: unknown): value is ObjectDefinition {
   if (!isPlain(value)) return false;
   const { name, initial, commands, queries } = value;
   return typeof name === "string" && typeof initial === "function" && isPlain(commands) && isPlain(queries);
 }
 
-/** The last time that a Date can hold. */
+/** The latest time that a Date can represent, in milliseconds since 1970. */
 export const TIME_MAX_MS = 8.64e15;

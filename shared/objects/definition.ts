@@ -1,4 +1,7 @@
-/** The types of a definition, of what its functions get, and of its handles. `defineObject` is in define.ts. */
+/**
+ * The types of an object definition, of the contexts that its functions get, and of its handles. `defineObject` is in
+ * define.ts.
+ */
 import type { CollectionDefinition, CollectionsOf, OlderValue, ReadonlyCollectionsOf } from "./collection.js";
 import type { IndexInput } from "./order.js";
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
@@ -20,16 +23,16 @@ export interface QueryContext<State, Collections = unknown> {
 }
 
 /**
- * The first argument of a command. A command is a transaction: what it does with these functions is committed together
- * with its changes of the state, or not at all.
+ * The first argument of a command. A command is a transaction: whatever it does through this context is committed
+ * together with its state changes, or not at all.
  */
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /**
-   * The version of this type under which the work was stored, which determines the format of its arguments. It is the
-   * version of the command that set the timer, sent the message, asked, or started the effect. For a call, it is the
-   * current version, or the version of the calling effect. Hosts always set it. It is optional only so that tests can
-   * build a context by hand.
+   * The version of this object type that stored the arguments, which determines their format. For a task, it is the
+   * version of the command that set the timer, sent the message or request, or started the effect. For a call, it is
+   * the current version, or the version of the effect that makes the call. Hosts always set this field. It is optional
+   * only so that tests can build a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
@@ -117,9 +120,9 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
     ...args: CallArguments<Target, Name, Target["commands"][Name]>
   ): void;
   /**
-   * Starts an effect: a durable asynchronous step, like an activity of a workflow, for work outside the object. It
-   * begins once this command is committed. Its `run` is retried, so it runs at least once. Then `done` or `failed` runs
-   * like a command, once.
+   * Starts an effect: a durable asynchronous step, like an activity of a workflow, for work outside the object. The
+   * effect begins once this command is committed. Its `run` is retried, so it runs at least once. Afterwards its `done`
+   * or `failed` runs exactly once, like a command.
    *
    * @example
    * ```ts
@@ -151,9 +154,9 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    */
   start(effect: string, ...args: unknown[]): void;
   /**
-   * Cancels this object's unfinished effects of this name, also those that this command has started before. Their
-   * signals abort, and `failed` runs once for each, with the outcome "unknown" and the code "canceled". An effect whose
-   * result is stored already gets its `done`.
+   * Cancels this object's unfinished effects of this name, including those that this command has just started. Their
+   * signals abort, and `failed` runs once for each, with the outcome "unknown" and the code "canceled". If an effect's
+   * result is already stored, its `done` runs as usual.
    *
    * @example
    * ```ts
@@ -230,7 +233,7 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
   expireAt(timeMs: number | undefined): void;
 }
 
-/** `never` accepts parameters of any type. */
+/** A command or query. The argument type `never[]` makes it match functions with parameters of any type. */
 type Method<Context> = (context: Context, ...args: never[]) => unknown;
 /** Commands or queries by name. */
 export type Methods<Context> = Readonly<Record<string, Method<Context>>>;
@@ -245,15 +248,18 @@ export type IndexFunctions<State> = Readonly<Record<string, (state: State) => In
 export interface Hooks<State, Collections = unknown> {
   /** Returns the state of an object that does not exist yet. */
   readonly initial: () => State;
-  /** Runs like a command when the time of `wakeAt` has come. */
+  /** Runs like a command when the time that was set with `wakeAt` is reached. */
   alarm?(context: CommandContext<State, NoInfer<Collections>>): void;
   /** Version of the state's schema, from 1. Raise it when older code could not work with the new states. Default 1. */
   readonly version?: number;
-  /** Upgrades a state that the older version `from` has written, and returns the new one. Hosts always pass `object`. */
+  /**
+   * Upgrades a state that the older version `from` has written, and returns the new state. Hosts always pass `object`.
+   */
   migrate?(state: OlderValue, from: number, object?: { readonly key: string }): NoInfer<State>;
   /**
-   * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`, `find` and
-   * `exists` ask with key "" and name "keys"; `exists` with a `caller` asks with the key and name "exists". Hosts always pass `context`.
+   * Returns true if the caller may call the command or query `name`, or follow the collection `name`. For `keys`,
+   * `find` and `exists`, this function is called with the key "" and the name "keys". For `exists` with a `caller`, it
+   * is called with the object's key and the name "exists". Hosts always pass `context`.
    */
   authorize?(
     caller: string | undefined,
@@ -295,8 +301,8 @@ export interface ObjectDefinition<
   /** Ordered tables of each object: `{ messages: collection<Message>() }`. */
   readonly collections?: Collections & CollectionDefinitions;
   /**
-   * Secondary indexes for `find`: functions from the state to a value, or to `undefined`. `defineObject` also
-   * takes `{ version, value }`, and keeps such an index for as long as its own version stays the same.
+   * Secondary indexes for `find`: functions that map the state to the indexed value, or to `undefined`. `defineObject`
+   * also accepts `{ version, value }`, and does not rebuild such an index until the index's `version` changes.
    */
   readonly indexes?: Indexes & IndexFunctions<never>;
   /**
@@ -305,7 +311,7 @@ export interface ObjectDefinition<
    * `retry: { minMs, maxMs }` (the backoff, default 1,000 to 300,000) and `concurrency` (attempts at a time on one host).
    */
   readonly effects?: Effects & Readonly<Record<string, EffectDefinition>>;
-  /** Commands that only messages, replies, timers and effects may run. */
+  /** Commands that clients cannot call. Only messages, replies, timers and effects may run them. */
   readonly internal?: readonly Internal[];
 }
 
@@ -361,7 +367,7 @@ export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
  */
 export type ObjectHandle<Definition extends ObjectDefinition> = HandleWith<Definition, PublicCommands<Definition>>;
 
-/** The handle of an object that offers these of its commands. */
+/** The type of an object handle that has the given `Commands` and all queries of the definition. */
 export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<Definition, Commands> &
   Remote<Definition, Definition["queries"]> & {
     /**
@@ -385,11 +391,12 @@ export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<D
 /** Options for all calls of the handle that `object` returns. */
 export interface ObjectOptions {
   /**
-   * A command that is repeated with this key within five minutes gets the first answer and does not run again, whichever
-   * process repeats it. It is the `Idempotency-Key` of HTTP, and belongs to one caller, object and command.
+   * If a command is repeated with the same key within five minutes, by any process, it does not run again and returns
+   * the first answer. This works like the `Idempotency-Key` header of HTTP. A key applies to one caller, object and
+   * command.
    */
   readonly idempotencyKey?: string | undefined;
-  /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
+  /** Aborts the handle's calls and watches. A command that was already sent rejects with outcome `unknown`. */
   readonly signal?: AbortSignal | undefined;
   /**
    * Time limit of each call, and of the first answer of a watch, in milliseconds. Default: the client's limit, and
@@ -401,22 +408,28 @@ export interface ObjectOptions {
 /** First argument of an effect's `run`. */
 export interface EffectContext {
   /**
-   * A UUID that is the same in every attempt and on every host. It also stays the same if the timer or message that
-   * started the effect runs again after a restore, even with other arguments. So pass the external service an
-   * idempotency key such as `${id}:${order}`.
+   * The id of this effect: a UUID that is the same in every attempt and on every host. It also stays the same if the
+   * timer or message that started the effect runs again after a restore, even with other arguments. So pass the
+   * external service an idempotency key such as `${id}:${order}`.
    */
   readonly id: string;
   /** Key of the object that started the effect. */
   readonly key: string;
   /** The version of the type that started the effect. Hosts always set it. */
   readonly from?: number;
-  /** Number of this attempt, from 1, counted over all hosts. It may exceed `attempts` after planned stops. */
+  /**
+   * Number of this attempt, from 1, counted over all hosts. It may exceed `attempts`, because attempts that a planned
+   * shutdown aborts do not count towards that limit.
+   */
   readonly attempt: number;
-  /** Aborts at the timeout, at `cancel`, when the object is removed, and when the host stops or another takes over. */
+  /**
+   * Aborts when the attempt times out, when the effect is canceled, when the object is removed, and when this host
+   * stops or another host takes over.
+   */
   readonly signal: AbortSignal;
   /**
-   * Returns the handle of an object of the same keyspace. Its calls skip `authorize`, and end with `signal`. Once the
-   * effect's own object is removed, calls to it fail.
+   * Returns the handle of an object of the same keyspace. Calls through the handle skip `authorize`, and are aborted by
+   * `signal`. Once the object that started this effect is removed, calls to that object fail.
    */
   object<Definition extends ObjectDefinition>(
     type: Definition | string,
@@ -425,7 +438,7 @@ export interface EffectContext {
   ): InsideHandle<Definition>;
 }
 
-/** Effects are the application's own code, so they may call internal commands. */
+/** The handle that an effect gets. It includes internal commands, because effects are the application's own code. */
 type InsideHandle<Definition extends ObjectDefinition> = Omit<HandleWith<Definition, Definition["commands"]>, "watch">;
 
 /** Why an effect has failed: the second argument of `failed`. */
@@ -433,8 +446,9 @@ export interface EffectError extends Error {
   /** "rejected": `run` threw a `Refusal`, so nothing has happened. "unknown": the effect may have happened. */
   readonly outcome: "rejected" | "unknown";
   /**
-   * The code of the refusal. For an unknown outcome: "attempts" if they are used up, "result" if the result cannot be
-   * stored, "gave-up" if `run` threw `GiveUp`, "canceled" after `cancel`, "dropped" if an operator gave the effect up.
+   * The code of the `Refusal`. For an unknown outcome it is "attempts" if all attempts are used up, "result" if the
+   * result cannot be stored, "gave-up" if `run` threw `GiveUp`, "canceled" after `cancel`, and "dropped" if an operator
+   * dropped the effect.
    */
   readonly code: string;
   /** The data of the refusal; otherwise empty. */
@@ -461,14 +475,17 @@ export interface EffectOptions {
   readonly concurrency?: number | undefined;
 }
 
-/** An effect of any object. */
+/** The definition of an effect, without the types of a particular object. */
 export interface EffectDefinition extends EffectOptions {
   readonly run: (context: EffectContext, ...args: never[]) => unknown;
   readonly done?: (context: never, result: never, ...args: never[]) => unknown;
   readonly failed?: (context: never, error: never, ...args: never[]) => unknown;
 }
 
-/** The answer to `ask`: what the command returned, or its refusal. An operator's drop is the refusal "dropped". */
+/**
+ * The answer to `ask`: what the command returned, or its refusal. If an operator drops the request, the refusal is
+ * "dropped".
+ */
 export type Reply<Value = unknown> =
   | { readonly value: Value; readonly refusal?: undefined; readonly data?: undefined }
   | { readonly value?: undefined; readonly refusal: string; readonly data: Readonly<Record<string, unknown>> };
@@ -477,6 +494,6 @@ export type Reply<Value = unknown> =
 export interface Asked<Args extends readonly unknown[] = readonly unknown[]> {
   /** Key of the object that was asked. */
   readonly key: string;
-  /** The arguments that it was asked with. */
+  /** The arguments that were passed to `ask`. */
   readonly args: Args;
 }

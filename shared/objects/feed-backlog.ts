@@ -1,41 +1,46 @@
 /**
- * What a client and a shard exchange while a reader of the change feed is more than one page behind
- * (docs/internals/change-log.md#catching-up). Hosts of 0.7 ignore these fields, and answer with an ordinary page.
+ * The fields that a client and a shard exchange while a reader of the change feed is more than one page behind
+ * (docs/internals/change-log.md#catching-up). The client first scans the unread change log without values, and keeps
+ * only the last item for each state, row and timer. The result is its backlog, for which it then fetches the values in
+ * parts. Hosts of version 0.7 ignore these fields, and answer with an ordinary page.
  */
 import { invalid } from "../input/arguments.js";
 
-/** A page is full at this size. A reader that cannot catch up with such pages may ask for a multiple of it. */
+/**
+ * The size at which a page of the change feed is full. A reader that cannot catch up at this size may ask for a
+ * multiple of it.
+ */
 export const FEED_PAGE_BYTES = 512 * 1024;
 export const FEED_PAGE_SCALE_MAX = 6;
 
 /** An item of the change log whose values the reader still needs. Only hosts interpret `kind`, `name` and `keys`. */
 export interface PendingItem {
-  /** Reading the log from this offset yields the item first. */
+  /** The item's offset in the change log. Reading from this offset yields this item first. */
   readonly offset: number;
   readonly kind: number;
   readonly type: string;
   readonly key: string;
   readonly name: string;
   readonly keys: readonly string[];
-  /** The last delivered row or timer, if a page ended within the item. */
+  /** The key of the last row or timer that was delivered, if a page ended in the middle of this item. */
   readonly afterKey?: string | undefined;
 }
 
 /** The next items of a reader's backlog. The items of each object are in log order. */
 export interface BacklogPart {
   readonly items: readonly PendingItem[];
-  /** The lowest offset of the items that are not in this part, or `end` if there are none. */
+  /** The lowest log offset among the backlog's items that are not in this part, or `end` if this part has them all. */
   readonly restOffset: number;
   /** The backlog covers the log up to this offset. */
   readonly end: number;
 }
 
 export interface BacklogRequest {
-  /** Asks for the items from this offset on, without their values. */
+  /** Asks for the change log's items from this offset on, without their values. */
   readonly scanFrom?: number | undefined;
-  /** Asks for the values of these items, instead of those at the position. */
+  /** Asks for the values of these items, instead of the changes at the request's `position`. */
   readonly backlog?: BacklogPart | undefined;
-  /** Multiplies FEED_PAGE_BYTES. Default: 1. */
+  /** The factor by which the page may be larger than FEED_PAGE_BYTES. Default: 1. */
   readonly scale?: number | undefined;
 }
 
@@ -47,11 +52,11 @@ export interface LogRange {
 export interface BacklogAnswer {
   /** The part of the log that did not fit into the page. Absent while a backlog has items left. */
   readonly unread?: LogRange;
-  /** Answers `scanFrom` with the items up to the offset `end`. */
+  /** The answer to `scanFrom`: the items from that offset up to the offset `end`. */
   readonly scanned?: { readonly items: readonly PendingItem[]; readonly end: number };
   /**
-   * Set if the backlog has items left: how many items of this part were delivered completely, and where the next item
-   * continues.
+   * Set if the backlog has items left. `count` is the number of items of the request's `backlog` that were delivered
+   * completely, and `afterKey` is the key after which the next item continues.
    */
   readonly delivered?: { readonly count: number; readonly afterKey: string | undefined };
 }
@@ -60,8 +65,8 @@ export interface BacklogAnswer {
 const ENTRY_BYTES = 200;
 
 /**
- * Deduplicates items that are added in log order. It keeps the last mention of each state, row or timer, because an
- * item in between may clear what an earlier mention has delivered.
+ * Deduplicates change log items, which must be added in log order. For each state, row or timer it keeps the last item
+ * that mentions it rather than the first, because an item in between may clear what the first has delivered.
  */
 export class LatestItems {
   /** Estimated heap size. */
@@ -95,7 +100,7 @@ function prefixOf({ kind, type, key, name }: PendingItem): string {
   return JSON.stringify([kind, type, key, name]);
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Validates the backlog fields of a request for changes. Throws DL_ERR_INVALID_ARGUMENT. */
 export function parseBacklogRequest({
   scanFrom,
   backlog,

@@ -1,10 +1,10 @@
-/** Finds the conditions of `find` that are valid but probably mistakes. They have passed the checks of find.ts. */
+/** Warnings for conditions of `find` that are valid (they have passed the checks in find.ts) but probably mistakes. */
 import { decodeIndexValue, encodeIndexValue, type IndexValue } from "./order.js";
 import type { Plain } from "./value.js";
 
 const SELECTING = ["equals", "prefix", "from", "to"];
 
-/** Warnings that need only the conditions. */
+/** Yields the warnings that follow from the conditions alone, without looking at the index. */
 export function* warningsOfConditions(conditions: Plain): Iterable<string> {
   const { from, to } = conditions;
   const selectsAll = SELECTING.every((name) => conditions[name] === undefined);
@@ -20,7 +20,10 @@ export function* warningsOfConditions(conditions: Plain): Iterable<string> {
   }
 }
 
-/** Warns about conditions whose shape matches none of these sample entries of the index. An index may mix shapes. */
+/**
+ * Yields a warning for each condition whose type matches none of the sample index entries in `places`. One match is
+ * enough, because an index may contain values of different types.
+ */
 export function* warningsOfShapes(conditions: Plain, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);
   const [example] = values;

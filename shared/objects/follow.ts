@@ -1,6 +1,6 @@
 /**
- * `follow`: watches the last key of a collection, and fetches the rows up to it in pages. The position is kept here and
- * not on a host, so a lost connection or a watch that skips values neither loses nor repeats a row.
+ * Implements `follow`: watches the last key of a collection, and fetches the rows up to that key in pages. The client
+ * keeps the position, not a host, so a lost connection or a watch that skips values neither loses nor repeats a row.
  */
 
 import { OpError } from "../errors.js";
@@ -21,11 +21,11 @@ type DefinitionsOf<Definition> =
 export type CollectionName<Definition> =
   unknown extends DefinitionsOf<Definition> ? string : keyof DefinitionsOf<Definition> & string;
 
-/** A row with its place in the collection. */
+/** A row together with a cursor, from which `follow` can resume. */
 export interface CursorRow<Value = unknown> extends Row<Value, number> {
   /**
-   * Pass it as `after` to continue after this row. Unlike the key, it identifies the incarnation of the object, so the
-   * reader learns if the object was removed and created again. It is not enumerable, so copies of the row lack it.
+   * Pass the cursor as `after` to continue after this row. Unlike the key, it also lets the reader detect that the
+   * object was removed and created again. The property is not enumerable, so copies of the row lack it.
    */
   readonly cursor: string;
 }
@@ -37,28 +37,34 @@ export type FollowedRow<Definition, Name> = Name extends keyof DefinitionsOf<Def
     : never
   : CursorRow;
 
-/** Where `follow` begins, and when it ends. `follow` takes `number | string` as `After`, which includes cursors. */
+/**
+ * Where `follow` begins, and when it ends. For the options of `follow`, `After` is `number | string`, so that it
+ * accepts cursors.
+ */
 export interface FollowOptions<After = number> {
-  /** The `cursor` or the key of the last row that the reader has. Default 0: it begins with the first row. */
+  /** The `cursor` or the key of the last row that the reader has received. Default 0, which starts at the first row. */
   readonly after?: After | undefined;
   /**
    * Begins with this many of the last rows, at most 10,000, instead of at `after`. With 0, only new rows are delivered.
    */
   readonly last?: number | undefined;
-  /** Ends the loop when the object is removed or replaced. Default false: it waits, and fails for a new object. */
+  /**
+   * If true, the iteration ends when the object is removed or replaced. Default false: after a removal the iteration
+   * keeps waiting, and fails if the object is created again.
+   */
   readonly untilRemoved?: boolean | undefined;
-  /** Ends the loop, without an error. */
+  /** Aborting this signal ends the iteration without an error. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** One collection of one object. */
+/** Identifies the collection that is followed: the object's type and key, and the collection's name. */
 export interface Followed {
   readonly type: string;
   readonly key: string;
   readonly collection: string;
 }
 
-/** The end of a collection. */
+/** Describes the current end of a collection. `follow` watches this value to learn about new rows. */
 export interface Tail {
   readonly exists: boolean;
   /** Log index at which the collection got its first row; 0 if it never had one. */
@@ -66,39 +72,39 @@ export interface Tail {
   /** The last key that `append` has used. */
   readonly last: number;
   /**
-   * Identifies the state on which `authorize` was evaluated. Only a web server gets it, and only if `authorize` uses
-   * the state.
+   * Identifies the object state on which `authorize` was evaluated, so that a change of that state can be detected.
+   * Only a web server gets it, and only if `authorize` reads the state.
    */
   readonly stamp?: string;
 }
 
 /**
- * The users of a shared stream, grouped by the stamp of the state on which they were last authorized. "" means no
- * stamp.
+ * The users for whom a web server follows a collection with one shared stream. They are grouped by the `stamp` (see
+ * Tail) of the state on which they were last authorized. The key "" means no stamp.
  */
 export type Readers = ReadonlyMap<string, readonly string[]>;
 
-/** Maximum number of readers in one request. A host asks `authorize` for all of them in one step. */
+/** Maximum number of users in the `readers` of one request. A host calls `authorize` for all of them in one step. */
 export const PAGE_READERS_MAX = 1_000;
 
-/** Asks for the rows after the key `after`, or, with `last`, for the rows from that many before the end. */
+/** Asks for the rows after the key `after`. If `last` is set, asks instead for that number of rows from the end. */
 export interface PageRequest extends Followed {
   readonly after: number;
   readonly last?: number | undefined;
   /**
-   * `authorize` is asked for these readers instead of the caller. The request fails only if no reader is allowed.
-   * Hosts before 0.4 ignore the field.
+   * The users for whom `authorize` is called instead of the caller. The request fails only if none of them is allowed.
+   * Hosts before version 0.4 ignore the field.
    */
   readonly readers?: Readers;
   /**
-   * Set in a web server's watch of the tail. It promises that the server sends `readers` whenever it has seen a
-   * `stamp`. Servers before 0.4 do not.
+   * Set when a web server watches the end of a collection. It tells the host that the server sends `readers` whenever
+   * it has seen a `stamp`. Web servers before version 0.4 do not send them.
    */
   readonly namesReaders?: true;
 }
 
 export interface FollowedPage extends Tail {
-  /** The `readers` who must not get the page. */
+  /** The users in the request's `readers` whom `authorize` has refused, and who must not get this page. */
   readonly refused?: readonly string[];
   readonly rows: readonly (readonly [key: number, value: Uint8Array])[];
   /** The page has all rows after the key `after`, up to the key `upTo`. Hosts before 0.4 leave `after` out. */
@@ -108,11 +114,11 @@ export interface FollowedPage extends Tail {
 
 export interface FollowTransport {
   page(request: PageRequest, signal: AbortSignal): Promise<FollowedPage>;
-  /** Ends when the signal aborts. */
+  /** Watches a query, and yields its answers until the signal aborts. */
   watch(query: Message, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** The first position of a reader, with the signal that ends it. */
+/** The position at which a `follow` reader starts, with the signal that stops the reader. */
 export type Start = Position & { readonly signal?: AbortSignal | undefined };
 
 /**
@@ -125,15 +131,15 @@ export function positionOf(options: unknown = {}, others: readonly string[] = []
 }
 
 export interface FollowHooks {
-  /** Called when a host has accepted the reader, and after each change. */
+  /** Called when a host has accepted the `follow` request, and again whenever the end of the collection changes. */
   readonly onTail?: () => void;
   /** Called before the loop ends because of `untilRemoved`. */
   readonly onRemoved?: () => void;
-  /** Once this is true, an error only ends the loop. */
+  /** Once this returns true, an error ends the iteration instead of being thrown. */
   readonly hasEnded?: () => boolean;
 }
 
-/** The query whose answers are the `Tail` of a collection. */
+/** Returns the query that is watched in order to learn the end (`Tail`) of a collection. */
 export function tailQueryOf(followed: Followed & Pick<PageRequest, "namesReaders">): Message {
   return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
@@ -146,7 +152,7 @@ export function followIn(
   { onTail, onRemoved, hasEnded }: FollowHooks = {},
 ): ObjectWatch<CursorRow> {
   checkKey(followed.key);
-  /** Returns true if it stopped because the object was removed. */
+  /** Yields the rows. Its return value is true if it stopped because the object was removed. */
   async function* read(signal: AbortSignal): AsyncGenerator<CursorRow, boolean> {
     if (position.last !== undefined) {
       const page = await pageAt(transport, followed, position, signal);
@@ -185,7 +191,7 @@ function* rowsOf({ born, rows, upTo }: FollowedPage, position: Position, signal:
   position.after = Math.max(position.after, upTo);
 }
 
-/** Reads the next rows of a reader. Undefined if it ends here because of `untilRemoved`. */
+/** Fetches the next page of rows for a reader. Returns undefined if the reader must stop because of `untilRemoved`. */
 export async function pageAt(
   transport: Pick<FollowTransport, "page">,
   followed: Followed,
@@ -203,8 +209,9 @@ export async function pageAt(
 }
 
 /**
- * Throws unless the collection is still the one in which the reader has its position. Returns false if the reader ends
- * here because of `untilRemoved`. `isPresent` means that the tail is not older than anything that the reader has.
+ * Checks that `tail` belongs to the same collection as the reader's position, and records the collection's identity in
+ * the position. Throws DL_ERR_OBJECT_REPLACED if it does not. Returns false if the reader must stop because of
+ * `untilRemoved`. `isPresent` is true if `tail` is at least as recent as everything that the reader has received.
  */
 function adopt(tail: Tail, position: Position, { type, key, collection }: Followed, isPresent: boolean): boolean {
   const { born, after, untilRemoved, hasExisted } = position;
@@ -215,7 +222,8 @@ function adopt(tail: Tail, position: Position, { type, key, collection }: Follow
   if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  // Within one incarnation of the object, the tail moves backwards only if the shard was restored from a backup.
+  // Unless the object was removed and created again, the last key decreases only if the shard was restored from a
+  // backup.
   if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);

@@ -14,13 +14,18 @@ import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
 /** Sends the calls of a handle to the hosts. */
 export interface HandleTransport {
   call(call: Message): Promise<ObjectAnswer>;
-  /** The keyspace for `drumline:call`. The calls of a transport without it are not traced. */
+  /**
+   * Returns the keyspace name for the tracing channel `drumline:call`. If the method is absent, calls are not traced.
+   */
   keyspace?(): string | undefined;
-  /** Ends when the signal aborts. */
+  /** Watches a query, and yields its answers until the signal aborts. */
   watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** JavaScript asks every object for these, for example `then` when an async function returns it. */
+/**
+ * Names for which a handle returns undefined instead of a method, because JavaScript looks them up on any object. For
+ * example, it reads `then` when an async function returns the handle.
+ */
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
 export function handleOf<Definition extends ObjectDefinition>(
@@ -29,11 +34,11 @@ export function handleOf<Definition extends ObjectDefinition>(
   transport: HandleTransport,
 ): ObjectHandle<Definition> {
   checkKey(key);
-  // The compiler checks names and arguments with `Definition`.
+  // The proxy accepts any method name. The compiler checks names and arguments against `Definition`.
   return new Proxy(TARGET, new Methods(type, key, transport)) as ObjectHandle<Definition>;
 }
 
-/** The target of all handles. */
+/** The proxy target that all handles share. */
 const TARGET = Object.freeze({});
 
 /** The proxy handler. It is a class instead of closures, because applications create a handle for nearly every call. */
@@ -61,7 +66,7 @@ class Methods implements ProxyHandler<object> {
     return CALL_TRACER.tracePromise(() => this.#call(method, args), context);
   }
 
-  /** Not an async function, which would cost an extra frame and promise. */
+  /** Calls a method. This is deliberately not an async function, which would cost an extra stack frame and promise. */
   #call(name: string, args: readonly unknown[]): Promise<unknown> {
     try {
       return this.#transport.call(this.#callOf(name, args)).then(returnedBy);
@@ -76,7 +81,7 @@ class Methods implements ProxyHandler<object> {
   }
 }
 
-/** Returns what the method returned, or throws its `Refusal`. */
+/** Decodes an object's answer: returns the method's return value, or throws the `Refusal` that the method threw. */
 export function returnedBy({ value: bytes, refusal }: ObjectAnswer): unknown {
   const value = decodeValue(bytes);
   if (refusal === undefined) return value;
@@ -91,7 +96,7 @@ function watchOf(query: Message, transport: HandleTransport): ObjectWatch<unknow
   });
 }
 
-/** Wraps a generator in a watch. The signal that `read` gets aborts when the reader leaves its loop. */
+/** Wraps an async generator in an ObjectWatch. The signal that `read` gets aborts when the consumer stops iterating. */
 export function stoppable<Answer>(read: (signal: AbortSignal) => AsyncGenerator<Answer>): ObjectWatch<Answer> {
   const left = new AbortController();
   const answers = read(left.signal);

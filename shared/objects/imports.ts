@@ -1,21 +1,35 @@
-/** What clients and shards exchange about an import from feature level 8 on (docs/internals/imports.md). */
+/** The data that clients and shards exchange during an import, from feature level 8 on (docs/internals/imports.md). */
 
-/** The result for one record of a page. These numbers are stored. */
+/** The result of importing one record. These numbers are persisted, so they must not change. */
 export const RecordResult = {
   Written: 0,
   Skipped: 1,
-  /** The record was written, and its object has lost unfinished effects or awaited replies. */
+  /**
+   * The record was written, and the object that it replaced has lost its unfinished effects or the replies it awaited.
+   */
   DroppedWork: 2,
 } as const;
 
-/** A `RecordResult` for each record of a page with a mode. For other pages, the number of written objects. */
+/**
+ * The result of importing a page: one `RecordResult` per record if the page had an `ImportMode`, and otherwise the
+ * number of objects that were written.
+ */
 export type PageResult = Uint8Array | number;
 
-/** How an import holds timers. A client that sends a mode promises to release whatever the page holds. */
+/**
+ * Options for an import that suspends the timers of the imported objects. A client that sends a mode must later resume
+ * the suspended objects (the operation `releaseObjects`).
+ */
 export interface ImportMode {
-  /** Holds all timers, alarms and expiries. Otherwise an object is held only if it has an overdue timer or alarm. */
+  /**
+   * If true, all timers, alarms and expiries are suspended. Otherwise they are suspended only for objects that have an
+   * overdue timer or alarm.
+   */
   readonly holdsAll: boolean;
-  /** A record with `ifRevision` keeps the unfinished effects and awaited replies of its object. */
+  /**
+   * If true, a record with `ifRevision` keeps the unfinished effects and awaited replies of the object that it
+   * replaces.
+   */
   readonly keepWork: boolean;
 }
 
@@ -29,6 +43,9 @@ export interface ImportId {
 export interface ImportState {
   readonly isEmpty: boolean;
   readonly heldObjects: number;
-  /** What an earlier run of the same import has recorded. Empty if there was none, or if it has finished. */
+  /**
+   * The progress that an earlier run of the same import has recorded. Empty if there was no such run, or if it
+   * finished.
+   */
   readonly progress: string;
 }

@@ -1,6 +1,6 @@
 /**
- * The two forms of an index in a definition. `defineObject` turns `{ version, value }` into a function that has these
- * properties, so every index of a definition can be called.
+ * A definition may give an index as a plain function, or as `{ version, value }`. `defineObject` turns the second form
+ * into a function that has these two properties, so that every index of a definition can be called.
  */
 import { invalid } from "../input/arguments.js";
 import { optionsOf } from "./collection.js";
@@ -13,7 +13,10 @@ export type IndexDefinitions<State> = Readonly<
   Record<string, IndexFunction<State> | { readonly version: number; readonly value: IndexFunction<State> }>
 >;
 
-/** Returns the function of an index. `checkFunction` and this throw DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Validates an index in either form, and returns it as a function. Throws DL_ERR_INVALID_ARGUMENT, and `checkFunction`
+ * is expected to throw the same code.
+ */
 export function indexFunctionOf(
   what: string,
   given: unknown,

@@ -4,8 +4,8 @@
  * that looks like one of these is written as {"$object": …}, so every value comes back as it was.
  *
  * An object without a prototype is {"$object": [[key, value]]}, a Date {"$object": "2030-01-01T00:00:00.000Z"}, and a
- * hole in an array {"$undefined": "hole"}. They have no tags of their own, because a new tag would change the meaning of
- * existing exports, and older versions would take it for a plain object.
+ * hole in an array {"$undefined": "hole"}. These three reuse existing tags, because a new tag would change the meaning
+ * of existing exports, and older versions would read it as a plain object.
  */
 
 import { escapeJson, parseJson } from "../codec/json-text.js";
@@ -15,7 +15,7 @@ import { isBytes } from "../kinds.js";
 import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
 import { isDate, isDictionary, isMap, isSet, millisecondsOf } from "./value-kinds.js";
 
-/** The tags, and what each one holds. */
+/** Each tag, with a description of its valid content for error messages. */
 const TAGS: ReadonlyMap<string, string> = new Map([
   ["$bigint", "a string of digits"],
   ["$bytes", "a string in base64"],
@@ -34,11 +34,11 @@ const HOLE = "hole";
  */
 const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d+))?(?:Z|([+-]\d\d)(?::?(\d\d))?)$/i;
 /**
- * A line of an export wraps a value in up to five levels, as in `collections.name.rows[0].value`. The limit of the value
- * itself is checked when it is encoded.
+ * Maximum nesting depth when parsing. A line of an export wraps a value in up to five more levels, as in
+ * `collections.name.rows[0].value`. The depth of the value itself is checked when it is encoded.
  */
 const LEVELS_MAX = DEPTH_MAX + 5;
-/** One level of a Map takes three in JSON: the tag, the list and the pair. */
+/** Maximum nesting depth of the JSON. One level of a Map takes three levels in JSON: the tag, the list and the pair. */
 const JSON_LEVELS_MAX = 3 * (LEVELS_MAX + 1);
 
 /** Thrown if the text is valid JSON, but a tag has invalid content. */
@@ -79,8 +79,9 @@ function jsonOf(value: unknown): string {
 }
 
 /**
- * Reads what `valueToJson` writes. Refuses what it would have to alter, such as a number that would be rounded or a
- * name that occurs twice. `what` names the text in messages. Throws DL_ERR_INVALID_ARGUMENT with the place.
+ * Parses the JSON that `valueToJson` writes. Rejects input that cannot be read exactly, such as a number that would be
+ * rounded or a property name that occurs twice. `what` names the input in error messages. Throws
+ * DL_ERR_INVALID_ARGUMENT, whose message says where the problem is.
  */
 export function valueFromJson(text: string, what: string): unknown {
   try {
@@ -95,7 +96,10 @@ function tagOf(value: Plain): string | undefined {
   return keys.length === 1 ? keys.find((key) => TAGS.has(key)) : undefined;
 }
 
-/** `path` has the keys from the outermost value to this one. Plain objects in `json` are changed in place. */
+/**
+ * Converts parsed JSON to the value that it represents, by resolving the tags. `path` has the keys from the outermost
+ * value to this value. Plain objects in `json` are changed in place.
+ */
 function revive(json: unknown, path: unknown[]): unknown {
   if (path.length > LEVELS_MAX) throw new Error(`it is nested deeper than ${DEPTH_MAX} levels`);
   const inner = (item: unknown, key: unknown): unknown => {
@@ -135,7 +139,9 @@ function isHole(json: unknown): boolean {
   return isPlain(json) && json["$undefined"] === HOLE && tagOf(json) !== undefined;
 }
 
-/** Undefined if the text does not fit the tag. */
+/**
+ * Decodes the string of a `$bigint`, `$bytes` or `$object` (Date) tag. Returns undefined if it is invalid for the tag.
+ */
 function scalarOf(tag: string | undefined, text: string): unknown {
   if (tag === "$bigint" && /^-?\d+$/.test(text)) return BigInt(text);
   if (tag === "$object") return dateOf(text);
@@ -165,7 +171,10 @@ function hasPartOfMillisecond(time: string): boolean {
   return /[1-9]/.test(fraction.slice(3));
 }
 
-/** Undefined if the content does not fit the tag, or if one item would replace another. */
+/**
+ * Decodes the array of a `$set`, `$map` or `$object` tag. Returns undefined if the array is invalid for the tag, or has
+ * duplicate keys or values.
+ */
 function collectionOf(
   tag: string | undefined,
   content: unknown,
@@ -185,8 +194,8 @@ function collectionOf(
 }
 
 /**
- * Accepts either alphabet, with or without padding. `Buffer` skips invalid characters, so this checks that the text
- * survives a round trip.
+ * True if the string is valid base64, in the standard or the URL-safe alphabet, with or without padding. `Buffer` skips
+ * invalid characters, so this checks that the string survives a round trip.
  */
 function isBase64(text: string): boolean {
   const written = Buffer.from(text, "base64").toString("base64");

@@ -3,7 +3,7 @@ import type { ValueReader, ValueWriter } from "./value.js";
 
 const NOTHING = new Uint8Array(0);
 
-/** The warning in the plan of every admin request that lets restored objects run. */
+/** The warning that is shown in the plan of every admin request that lets objects run after a restore from a backup. */
 export const REPEATED_IDS =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
 
@@ -11,22 +11,25 @@ export const REPEATED_IDS =
 export interface Message {
   readonly type: string;
   readonly key: string;
-  /** Name of the command, or `ALARM`. */
+  /** Name of the command, or the constant `ALARM` for the object's alarm. */
   readonly name: string;
   readonly args: Uint8Array;
 }
 
-/** Identifies an effect that calls its own object. */
+/** Identifies an effect that calls the object which started it. */
 export interface Origin {
-  /** The incarnation of the object that started the effect. The call never reaches another incarnation. */
+  /**
+   * Identifies the object that started the effect. If that object is removed and created again, the new object has
+   * another incarnation, and the call never reaches it.
+   */
   readonly incarnation: number;
   readonly taskId: number;
 }
 
-/** A call that an effect makes. It has an origin if it is for the effect's own object. */
+/** A call that an effect makes to an object. `origin` is set if it calls the object that started the effect. */
 export interface InsideMessage extends Message {
   readonly origin?: Origin | undefined;
-  /** The version of the called type in the code of the effect. Only from feature level 5 on. */
+  /** The version of the called object type in the code that runs the effect. Set only from feature level 5 on. */
   readonly from?: number | undefined;
 }
 

@@ -7,12 +7,17 @@ import { shown } from "./order.js";
 import { isPromised } from "./schemas.js";
 import { isPlain } from "./value.js";
 
-/** A registered symbol, because another copy of this package may have created the definition. */
+/**
+ * The key under which a `migrate` function stores the versions of its steps. It is a registered symbol, because another
+ * copy of this package may have created the definition.
+ */
 const VERSIONS = Symbol.for("drumline.migrationSteps");
 
 type Migrate = (value: unknown, from: number, owner: unknown) => unknown;
 
-/** Returns the function for either form of `migrate`. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Returns `migrate` as one function, whether it was given as a function or as steps. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function migrationOf(what: string, given: unknown): Migrate {
   if (typeof given === "function") return given as Migrate;
   if (!isPlain(given)) throw invalid(`${what} is ${shown(given)}, expected a function, or steps: { 2: (old) => … }`);
@@ -38,7 +43,7 @@ export function migrationOf(what: string, given: unknown): Migrate {
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
 }
 
-/** Throws if a step converts to a version above that of its type. */
+/** Throws if a migration step converts to a version that is higher than `version`, the version of the object type. */
 export function checkSteps(what: string, migrate: unknown, version: number): void {
   const last: number = Object(migrate)[VERSIONS]?.at(-1) ?? 0;
   if (last > version) throw invalid(`${what} has a step ${last}, but "version" is ${version}: raise it to ${last}`);

@@ -1,8 +1,9 @@
 /**
- * The operations on a whole shard of objects: their arguments and results, and `OPERATIONS`, the table of them all.
+ * The operations on a whole shard of objects, such as export, import and status: their arguments, their results, and
+ * the table `OPERATIONS`. (They are unrelated to the masters' multi-step operations.)
  *
- * A new operation is one entry of that table. Clients can then call it with types, the gRPC service demands its role,
- * and the compiler asks for its handler (nodehost/objects/admin/shard-operations.ts).
+ * To add an operation, add an entry to that table. Clients can then call it with type checking, the gRPC service
+ * enforces its role, and the compiler requires a handler for it in nodehost/objects/admin/shard-operations.ts.
  */
 
 import { errorText } from "../errors.js";
@@ -34,8 +35,9 @@ import {
 import { decodeValue, encodeValue, isPlain, type Plain, ValueReader, ValueWriter } from "./value.js";
 
 /**
- * One object, as it is exported and imported. The rows of a large collection come before it, in records that have
- * `collection` and `rows` and no `state`. So do its timers if they are many, in records that have only `timers`.
+ * One object, as it is exported and imported. The rows of a large collection come before the object, in separate
+ * records that have `collection` and `rows` but no `state`. If the object has many timers, they also come before it, in
+ * records that have only `timers`.
  */
 export interface ObjectRecord {
   readonly type: string;
@@ -45,17 +47,21 @@ export interface ObjectRecord {
   readonly state?: unknown;
   /** In an export with `revisions`: an opaque string that changes whenever the object does. An import ignores it. */
   readonly revision?: string;
-  /** In an import: replaces the object only if this is still its `revision`, with or without `replace`. */
+  /**
+   * In an import: the object is replaced only if its current `revision` equals this value, with or without `replace`.
+   */
   readonly ifRevision?: string;
-  /** Time of its alarm, in milliseconds since 1970. */
+  /** Time of the object's alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
   /** The `version` and `seed` of the object's alarm. They mean the same as in a timer. */
   readonly wakeVersion?: number;
   readonly wakeSeed?: string;
-  /** Time at which it is removed, in milliseconds since 1970. */
+  /** Time at which the object expires and is removed, in milliseconds since 1970. */
   readonly expireAt?: number;
   readonly timers?: readonly ObjectTimer[];
-  /** Its collections by name. `last` is the last key that `append` has used; the default is the highest one. */
+  /**
+   * The object's collections by name. `last` is the last key that `append` has used; it defaults to the highest key.
+   */
   readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
   /**
    * For each collection, the number of rows that the export wrote in separate records. An import fails if the count
@@ -72,7 +78,7 @@ export interface ObjectRecord {
 /** A timer, with the arguments that `schedule` got. */
 export interface ObjectTimer {
   readonly name: string;
-  /** In milliseconds since 1970. */
+  /** Time at which the timer fires, in milliseconds since 1970. */
   readonly time: number;
   readonly command: string;
   readonly args: readonly unknown[];
@@ -98,7 +104,7 @@ export function sizeOfTimer({ name, command, args, seed }: EncodedTimer): number
   return args.length + 64 + 3 * (name.length + command.length) + (seed === undefined ? 0 : 32 + 3 * seed.length);
 }
 
-/** A row without a version has the version of its object. */
+/** A row as it is sent to or from a shard. A row without a version has the version of its object. */
 export type EncodedRow = readonly [key: RowKey, value: Uint8Array, version?: number];
 
 /** Upper bound of the bytes that a row takes in a page. */
@@ -110,9 +116,11 @@ export interface EncodedCollection {
   readonly name: string;
   readonly last: number;
   readonly rows: readonly EncodedRow[];
-  /** In an export: the rows must be fetched page by page. */
+  /** Set in an export if the collection is so large that its rows must be fetched page by page. */
   readonly isLarge?: true;
-  /** In an import: rows that were sent ahead. */
+  /**
+   * In an import: identifies the rows that were sent earlier with the operation `stage`, and the number of their parts.
+   */
   readonly staged?: { readonly id: string; readonly parts: number };
   /**
    * In an import: accept the collection even if the definition no longer declares it. Hosts before 0.4 refuse such a
@@ -126,7 +134,7 @@ export type CollectionSizes = readonly (readonly [name: string, size: number])[]
 
 /** The name under which `CollectionSizes` lists the number of unfinished effects. No collection can have this name. */
 export const EFFECTS = "";
-/** The same for the number of awaited replies. */
+/** The name under which `CollectionSizes` lists the number of replies that the object awaits. */
 export const REPLIES = "\0";
 
 /** A record as it is sent to or from a shard. */
@@ -141,7 +149,10 @@ export type EncodedRecord = Omit<
   readonly missingPages?: number;
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
-  /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
+  /**
+   * In an import: the state in an encoding that keeps objects without a prototype and holes in arrays, if the state has
+   * any. Hosts of version 0.2 ignore it.
+   */
   readonly exact?: Uint8Array;
 };
 
@@ -157,15 +168,18 @@ export function sizeOfParts({ collections = [], timers = [] }: EncodedRecord): n
 export interface ExportPage {
   readonly type: string;
   readonly after: string | undefined;
-  /** The client can read dictionaries, holes and collections. Clients of version 0.2 cannot. */
+  /** True if the client can read collections, objects without a prototype, and holes in arrays. Version 0.2 cannot. */
   readonly exact?: boolean;
-  /** The client can read versions and seeds of timers and alarms, and versions of rows. Those before version 0.4 cannot. */
+  /**
+   * True if the client can read the versions and seeds of timers and alarms, and the versions of rows. Clients before
+   * version 0.4 cannot.
+   */
   readonly withStamps?: boolean;
-  /** Shards below feature level 7 ignore it. */
+  /** Asks for the `revision` of each object. Shards below feature level 7 ignore this field. */
   readonly withRevisions?: boolean;
   /**
-   * Limits of the answer instead of those of `PAGE`, up to `EXPORT_PAGES_MAX` times these. Hosts before 0.5 ignore
-   * them.
+   * `records` and `bytes` limit the size of the answer. They override the defaults in `PAGE`, and may be up to
+   * `EXPORT_PAGES_MAX` times as large. Hosts before version 0.5 ignore them.
    */
   readonly records?: number;
   readonly bytes?: number;
@@ -189,7 +203,7 @@ export type EncodedChange =
         }[];
       });
 
-/** An alarm, message, timer or effect that has thrown, and runs again. */
+/** An alarm, message, timer or effect whose last run has thrown an error, and that will be retried. */
 export interface FailingTask {
   /** Name of the object's type. */
   readonly type: string;
@@ -203,34 +217,35 @@ export interface FailingTask {
   readonly error: string;
   /** Time of the next run, in milliseconds since 1970. */
   readonly dueMs: number;
-  /** Set if it has crashed a host. It runs again only after `retry`, or when the code changes. */
+  /** Set if the task has crashed a host. It runs again only after `retry`, or when the code changes. */
   readonly isStopped?: true;
   /**
-   * Set if a newer version has stored this work or changed its object. The work runs when the hosts have that version.
+   * Set if a newer version of the object type has stored this task or changed its object. The task runs once the hosts
+   * have that version.
    */
   readonly awaitsVersion?: true;
   /**
-   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again: "refused", or
-   * the code that `failed` would have received, such as "attempts". It is "replaced" if an import has replaced the
-   * object.
+   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again. The value is
+   * "refused", or the code that `failed` would have received, such as "attempts". It is "replaced" if an import has
+   * replaced the object.
    */
   readonly givenUp?: string;
 }
 
-/** Messages that wait for something other than their turn. */
+/** Messages that are blocked, and not merely queued behind other messages. */
 export interface Delay {
   /** The object or shard that the messages are for. */
   readonly what: string;
   /** Number of messages. */
   readonly messages: number;
-  /** What they wait for. */
+  /** What the messages are waiting for. */
   readonly reason: string;
 }
 
 /** The indexes of one type in one shard. */
 export interface IndexStatus {
   readonly type: string;
-  /** Version of the definition that has declared them. */
+  /** Version of the object definition that declared the indexes. */
   readonly version: number;
   /** Names of the indexes. */
   readonly names: readonly string[];
@@ -238,11 +253,14 @@ export interface IndexStatus {
   readonly isReady: boolean;
   /** Number of objects that the build has visited. */
   readonly filled: number;
-  /** Number of objects that are left out because `migrate` or an index function threw, in the index that has the most. */
+  /**
+   * Number of objects that are missing from an index because `migrate` or the index function threw. With several
+   * indexes, it is the highest such number.
+   */
   readonly failed: number;
-  /** The error of the first of these. */
+  /** The error of the first object that is missing for this reason. */
   readonly error: string;
-  /** These figures for each index, with the version of the index if it has one. Absent below feature level 4. */
+  /** The same figures for each single index, with the index's version if it has one. Absent below feature level 4. */
   readonly each?: readonly {
     readonly name: string;
     readonly version?: number;
@@ -253,37 +271,43 @@ export interface IndexStatus {
   }[];
 }
 
-/** The objects of one shard, and their open work. */
+/** The status of one shard: its objects and their pending tasks. */
 export interface ObjectShardStatus {
   readonly shardId: ShardId;
   /** Number of objects, by type. */
   readonly objects: Readonly<Record<string, number>>;
-  /** Rows of collections, with removed ones that are not freed yet. Absent if there are none. */
+  /** Number of rows in collections, including removed rows that are not freed yet. Absent if there are none. */
   readonly rows?: number;
-  /** Absent if there are none. */
+  /** The indexes of each object type. Absent if there are none. */
   readonly indexes?: readonly IndexStatus[];
   readonly alarms: number;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
-  /** Timers and times of expiry. Absent if there are none. */
+  /** Number of timers, including those set by `expireAt`. Absent if there are none. */
   readonly timers?: number;
   /** Effects that wait or run, or whose `done` or `failed` has not run. Absent if there are none. */
   readonly effects?: number;
-  /** Objects with an ask whose reply has not arrived. Absent if there are none, and below feature level 8. */
+  /** Number of objects that await the reply to an `ask`. Absent if there are none, and below feature level 8. */
   readonly awaitingReplies?: number;
-  /** Objects whose imported timers, alarm and expiry wait until their import has finished. Absent if there are none. */
+  /**
+   * Number of objects whose imported timers, alarm and expiry are suspended until their import has finished. Absent if
+   * there are none.
+   */
   readonly heldObjects?: number;
   /** Set in a restored keyspace, until `keyspace resume`: its alarms and messages do not run. */
   readonly isPaused?: true;
-  /** Set while a split keeps the shard from taking calls. */
+  /** Set while the shard accepts no calls because it is being split. */
   readonly isFrozen?: true;
   /** Absent while the change log is off. */
   readonly changeLog?: ChangeLogStatus;
   /** The highest version that has written a state, by type. */
   readonly written: Readonly<Record<string, number>>;
-  /** Number of objects that are refused because a newer version than the hosts' wrote them, by type. Absent if none. */
+  /**
+   * By type, the number of objects that refuse calls because they were written by a newer version than the hosts run.
+   * Absent if there are none.
+   */
   readonly newer?: Readonly<Record<string, number>>;
-  /** The versions that the code of each replica has, by replica id and type. */
+  /** The version of each object type in the code that each replica runs, by replica id and type. */
   readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
   readonly failingCount: number;
   /** The first 100 failing tasks, the stopped ones first. */
@@ -293,30 +317,32 @@ export interface ObjectShardStatus {
    * none.
    */
   readonly givenUp?: readonly FailingTask[];
-  /** Number of all such effects that the shard lists. Absent if there are none. */
+  /** Total number of permanently failed effects that the shard still lists. Absent if there are none. */
   readonly givenUpCount?: number;
-  /** The first 100 delays that the answering replica knows. Hosts of version 0.2 leave it out. */
+  /**
+   * The first 100 groups of blocked messages that the answering replica knows of. Hosts of version 0.2 leave it out.
+   */
   readonly delays?: readonly Delay[];
-  /** How far the shard's time is ahead of the hosts, in milliseconds. Absent unless that is more than 10 seconds. */
+  /** How far the shard's clock is ahead of the hosts' clocks, in milliseconds. Absent unless it exceeds 10 seconds. */
   readonly aheadMs?: number;
 }
 
-/** What only an operator learns about a run that has failed. */
+/** The details of a failed call or task that only operators see, and callers do not. */
 export interface FailureDetails {
   /** Time of the run, in milliseconds since 1970. */
   readonly timeMs: number;
-  /** The host that ran it. Its log has the whole stack trace, under the id in `error`. */
+  /** The host that ran the code. Its log has the whole stack trace, under the id that `error` contains. */
   readonly hostId: string;
   /**
    * The exception, such as "TypeError: …". Empty if the application threw none, in which case `error` has the whole
    * reason.
    */
   readonly text: string;
-  /** The frames of the stack, one per line. An alarm or message keeps only the first one. */
+  /** The frames of the stack trace, one per line. For an alarm or message, only the first frame is kept. */
   readonly stack: string;
 }
 
-/** A run that has failed. The details are missing if a host of version 0.2 ran it, or if it has crashed its host. */
+/** A failed call or task. The details are missing if a host of version 0.2 ran it, or if it has crashed its host. */
 export interface ObjectFailure extends Partial<FailureDetails> {
   readonly kind: "call" | "message" | "alarm" | "timer" | "effect";
   /** The name of a timer, or the id of an effect. */
@@ -330,22 +356,27 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly args?: readonly unknown[];
   /** Name of the authenticated caller of a call. */
   readonly caller?: string;
-  /** What a caller is told: the method and the id of the exception, or the rule that the run has broken. */
+  /**
+   * The error as a caller sees it: the method's name and the id of the exception, or the rule that the code has broken.
+   */
   readonly error: string;
   /** Number of failed runs. Absent for a call. */
   readonly failures?: number;
-  /** Time of the next run, in milliseconds since 1970. Absent for a call, and if it is stopped or awaits a version. */
+  /**
+   * Time of the next run, in milliseconds since 1970. Absent for a call, and if `isStopped` or `awaitsVersion` is set.
+   */
   readonly dueMs?: number;
   /**
-   * Set if a newer version has stored this work or changed its object. The work runs when the hosts have that version.
+   * Set if a newer version of the object type has stored this task or changed its object. The task runs once the hosts
+   * have that version.
    */
   readonly awaitsVersion?: true;
-  /** Set if it has crashed a host. It runs again only after `retry`, or when the code changes. */
+  /** Set if the task has crashed a host. It runs again only after `retry`, or when the code changes. */
   readonly isStopped?: true;
   /**
-   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again: "refused", or
-   * the code that `failed` would have received, such as "attempts". It is "replaced" if an import has replaced the
-   * object.
+   * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again. The value is
+   * "refused", or the code that `failed` would have received, such as "attempts". It is "replaced" if an import has
+   * replaced the object.
    */
   readonly givenUp?: string;
 }
@@ -356,11 +387,14 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
   readonly caller?: string | undefined;
 };
 
-/** Some of the failing alarms and messages of a shard, and the number of all. */
+/** A page of the failing alarms and messages of a shard. `count` is their total number. */
 export interface FailingPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
-  /** Separate from `failing`, because clients before version 0.4 would show them as stopped. */
+  /**
+   * Effects that have failed permanently. They are separate from `failing`, because clients before version 0.4 would
+   * show them as stopped.
+   */
   readonly givenUp?: readonly EncodedFailure[];
   readonly givenUpCount?: number;
 }
@@ -375,7 +409,7 @@ export interface FailureReport {
    * Effects that have failed permanently without a `failed` handler, up to 100 of each shard. Absent if there are none.
    */
   readonly givenUp?: readonly ObjectFailure[];
-  /** Number of all such effects that are still listed. Absent if there are none. */
+  /** Total number of permanently failed effects that the shards still list. Absent if there are none. */
   readonly givenUpCount?: number;
   /** Calls that have failed, and effects that have blocked a host. Each host remembers its last 100, until it stops. */
   readonly calls: readonly ObjectFailure[];
@@ -391,13 +425,13 @@ export interface OpenEffect {
   readonly name: string;
   readonly id: string;
   readonly args: readonly unknown[];
-  /** "ended": its `done` or `failed` has not run yet. */
+  /** "ended" means that `run` is over, but the effect's `done` or `failed` has not run yet. */
   readonly state: "waiting" | "running" | "ended";
-  /** Number of attempts that have begun. Absent once it has ended. */
+  /** Number of attempts that have begun. Absent in the state "ended". */
   readonly attempts?: number;
 }
 
-/** One object as it is stored, with its open work. */
+/** One object as it is stored, with its pending tasks. */
 export interface ObjectInspection {
   readonly type: string;
   readonly key: string;
@@ -414,15 +448,15 @@ export interface ObjectInspection {
   readonly sizeBytes?: number;
   /** For each collection the number of its rows, and the last key that `append` has used. */
   readonly collections?: Readonly<Record<string, { readonly size: number; readonly last: number }>>;
-  /** Its values in the indexes that it is in. */
+  /** The object's value in each index that contains it, by index name. */
   readonly indexes?: Readonly<Record<string, IndexValue>>;
-  /** Time of its alarm, in milliseconds since 1970. */
+  /** Time of the object's alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
-  /** Time at which it is removed, in milliseconds since 1970. */
+  /** Time at which the object expires and is removed, in milliseconds since 1970. */
   readonly expireAt?: number;
   /** The object's first 100 timers by name. Absent if there are none. */
   readonly timers?: readonly ObjectTimer[];
-  /** Set if it has more timers than these. */
+  /** Set if the object has more timers than `timers` lists. */
   readonly hasMoreTimers?: true;
   /** The object's first 100 unfinished effects. Absent if there are none. */
   readonly effects?: readonly OpenEffect[];
@@ -430,18 +464,18 @@ export interface ObjectInspection {
   readonly effectCount?: number;
   /** The first 100 messages that have arrived and not run yet. */
   readonly waiting: readonly { readonly name: string; readonly args: readonly unknown[] }[];
-  /** Number of all such messages. */
+  /** Total number of messages that have arrived and not run yet. */
   readonly waitingCount: number;
   /** The first 100 of its tasks (alarm, messages, timers, effects) whose last run has thrown. */
   readonly failing: readonly ObjectFailure[];
-  /** Number of all such tasks. */
+  /** Total number of the object's tasks whose last run has thrown. */
   readonly failingCount: number;
   /**
    * The object's last 100 effects that have failed permanently without a `failed` handler, newest first. Absent if
    * there are none.
    */
   readonly givenUp?: readonly ObjectFailure[];
-  /** Number of all such effects that are still listed. Absent if there are none. */
+  /** Total number of the object's permanently failed effects that are still listed. Absent if there are none. */
   readonly givenUpCount?: number;
 }
 
@@ -458,12 +492,15 @@ export type EncodedInspection = Omit<
   readonly failing: readonly EncodedFailure[];
 };
 
-/** Maximum number of outcomes in an entry: a position is one byte. */
+/** Maximum number of command outcomes in one log entry, because an outcome's position in the entry is one byte. */
 export const OUTCOMES_MAX = 255;
-/** A page of an export or import ends when it reaches one of these. One outcome is left for the answer of an import. */
+/**
+ * The limits at which a page of an export or import ends. `records` is one less than the maximum number of outcomes in
+ * a log entry, because an import needs one outcome for its answer.
+ */
 export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1, rows: 4_096 } as const;
 
-/** Names alarms, messages, timers and effects. A field that is left out matches all. */
+/** Selects alarms, messages, timers and effects. A field that is left out matches every task. */
 export interface TaskSelection {
   readonly type?: string | undefined;
   readonly key?: string | undefined;
@@ -478,7 +515,7 @@ export interface TaskRepair extends TaskSelection {
    */
   readonly action: "retry" | "drop" | "dropAll" | "dropGivenUp" | "remove";
   readonly dryRun: boolean;
-  /** `next` of the previous page. */
+  /** Where to continue: the `next` value of the previous page. */
   readonly from?: Cursor | undefined;
 }
 
@@ -501,16 +538,19 @@ export interface AmendedCounts {
 
 export type RepairedPage = AmendedCounts & { readonly next: Cursor | undefined };
 
-/** The answer to a delivery. */
+/** A shard's answer to a delivery of messages from another shard. */
 export interface Receipt {
   readonly closed: readonly ClosedTarget[];
-  /** The highest message number of the sender that the shard has seen; 0 if it cannot rewind. */
+  /**
+   * The highest message number that the receiving shard has seen from the sender. It is 0 if the receiving shard does
+   * not support lowering this number (a rewind), which a sender requests after it was restored.
+   */
   readonly last: number;
 }
 
 /**
- * An object, or without `key` a whole type, that refuses messages from senders whose kind (`Sender` in
- * nodehost/objects/run/backpressure.ts) is `stops` or lower.
+ * An object, or without `key` a whole object type, that refuses new messages because of backpressure. It refuses the
+ * senders whose kind (`Sender` in nodehost/objects/run/backpressure.ts) is `stops` or lower.
  */
 export interface ClosedTarget {
   readonly type: string;
@@ -519,34 +559,41 @@ export interface ClosedTarget {
 }
 
 /**
- * A page of an import. A record with `ifRevision` has a page of its own, so that the count of written objects reveals
- * its result.
+ * A page of an import. A record with `ifRevision` is sent in a separate page, so that the count of written objects
+ * reveals its result.
  */
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
-  /** Needs feature level 8. */
+  /** Controls how timers are suspended. It requires feature level 8. */
   readonly mode?: ImportMode | undefined;
 }
 
-/** What clients, the gRPC service and hosts know of an operation. */
+/** The description of one shard operation, which clients, the gRPC service and hosts share. */
 export interface OperationSpec<Argument = unknown, Result = unknown> {
   /**
-   * The role that the caller needs. Only an operation that is checked by `authorize`, or reveals nothing, may have role
-   * data.
+   * The role that the caller needs. The role `data` may be used only for an operation that the object's `authorize`
+   * checks, or that reveals nothing.
    */
   readonly role: "data" | "operate" | "admin";
-  /** The feature level to which the shard is raised first. If the deployment lacks it, the call gets DL_ERR_VERSION. */
+  /**
+   * The feature level that the operation requires. The shard is raised to this level first. If the deployment has not
+   * reached it, the call fails with DL_ERR_VERSION.
+   */
   readonly level?: 3 | 4 | 7 | 8;
-  /** A web server may send it on behalf of a user. It must pass `authorize`. */
+  /** Set if a web server may send the operation on behalf of a user. The call must then pass `authorize`. */
   readonly isOpenToBrowsers?: true;
-  /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
+  /**
+   * Set if the gRPC service must refuse the operation for a shard that runs another app than objects. This works even
+   * on a host that has loaded no objects.
+   */
   readonly checksApp?: true;
   /**
-   * Reads the bytes of a peer. What only a definition can check, such as the rows of a record, is left to the handler.
+   * Decodes and validates the argument that a peer has sent. Checks that need the object definition, such as those for
+   * the rows of a record, are left to the handler.
    */
   parse(args: Uint8Array): Argument;
-  /** Default: `encodeValue`. */
+  /** Encodes the argument. Default: `encodeValue`. */
   encode?(argument: Argument): Uint8Array;
   /** Never set. It only carries the type of the result. */
   readonly result?: Result;
@@ -559,16 +606,24 @@ function operation<Argument, Result>(spec: OperationSpec<Argument, Result>): Ope
 type ObjectName = { readonly type: string; readonly key: string };
 type After<Key = string> = { readonly after: Key | undefined };
 
-/** The names are on the wire. A host that lacks one answers with the reason `unknownOperation`. */
+/**
+ * All shard operations. Their names are part of the wire protocol. A host that does not know an operation answers with
+ * the error reason `unknownOperation`.
+ */
 export const OPERATIONS = {
-  /** The name by which the host knows the caller. */
+  /** Returns the name under which the host has authenticated the caller. */
   caller: operation<readonly [], string | undefined>({ role: "data", parse: () => [] }),
-  /** This operation and the next one query a host, which needs no replica of the shard that the call names. */
+  /**
+   * Returns the recent failed calls on a host. For this operation and for `methods`, the host need not have a replica
+   * of the shard that the call is addressed to.
+   */
   failedCalls: operation<{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]>({
     role: "admin",
     parse: fields(({ shardIds }) => ({ shardIds: Array.isArray(shardIds) ? shardIds : [] })),
   }),
-  /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
+  /**
+   * Returns the names of an app's commands and queries, by object type. Empty if the host runs no replica of the app.
+   */
   methods: operation<{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>>({
     role: "admin",
     parse: fields(({ app }) => ({ app: nameOf(app) })),
@@ -580,7 +635,10 @@ export const OPERATIONS = {
     isOpenToBrowsers: true,
     parse: parseFollow,
   }),
-  /** `exists` on behalf of a user, for which a web server needs only role web. Hosts before 0.5 lack it. */
+  /**
+   * Checks on behalf of a user whether an object exists. A web server needs only the role `web` for this. Hosts before
+   * version 0.5 lack the operation.
+   */
   exists: operation<ObjectName, boolean>({ role: "admin", isOpenToBrowsers: true, parse: fields(objectNameOf) }),
   /** A call that an effect makes. The operation returns the object's answer. */
   inside: operation<InsideMessage, unknown>({
@@ -593,22 +651,30 @@ export const OPERATIONS = {
    * this operation.
    */
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
-  /** An entry with messages of another shard. */
+  /** Delivers messages from another shard. The argument is an encoded log entry that contains them. */
   deliver: operation<Uint8Array, Receipt>({ role: "admin", parse: parseDelivery }),
-  /** An entry with the claims and reports of attempts that began in a shard from which this one was split. */
+  /**
+   * Forwards the claims and results of effect attempts that began in the shard from which this shard was split. The
+   * argument is an encoded log entry that contains them.
+   */
   attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
 
   status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
-  /** Lists keys even if the module lacks the type. An empty page is the last. */
+  /**
+   * Lists the keys of one object type, even if the host's module does not define the type. An empty page ends the list.
+   */
   keys: operation<KeyPage, readonly string[]>({ role: "admin", parse: fields(keyPageOf) }),
-  /** Those keys of one page of `keys` whose objects are too new for every replica. Hosts before 0.5 lack it. */
+  /**
+   * Takes one page of `keys`, and returns the keys whose objects were written by a newer version than any replica runs.
+   * Hosts before version 0.5 lack this operation.
+   */
   refused: operation<KeyPage, { readonly page: readonly string[]; readonly next: string | undefined }>({
     role: "admin",
     parse: fields(keyPageOf),
   }),
   /**
-   * Given-up effects are included only on request, because clients before 0.4 would pass them on with undecoded
-   * arguments.
+   * Returns one object with its pending tasks. Permanently failed effects are included only with `withGivenUp`, because
+   * clients before version 0.4 would pass them on with undecoded arguments.
    */
   inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
     role: "admin",
@@ -617,7 +683,7 @@ export const OPERATIONS = {
   failing: operation<TaskSelection, FailingPage>({ role: "admin", parse: fields((given) => given) }),
   amend: operation<TaskRepair, RepairedPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
 
-  /** An empty page is the last. */
+  /** Exports the next page of the objects of one type. An empty page ends the export. */
   export: operation<ExportPage, readonly EncodedRecord[]>({
     role: "admin",
     parse: fields(({ type, after, exact, withStamps, withRevisions, records = PAGE.records, bytes = PAGE.bytes }) => ({
@@ -630,7 +696,10 @@ export const OPERATIONS = {
       bytes: countOf(bytes, "the bytes of a page", EXPORT_PAGES_MAX * PAGE.bytes),
     })),
   }),
-  /** The next rows of a large collection. An empty page is the last. `version` is that in the object's record. */
+  /**
+   * Exports the next rows of a large collection. An empty page ends the list. `version` is the version in the object's
+   * exported record.
+   */
   rows: operation<Followed & After<RowKey> & { readonly version?: number | undefined }, readonly EncodedRow[]>({
     role: "admin",
     parse: fields((given) => ({
@@ -640,7 +709,7 @@ export const OPERATIONS = {
       version: given["version"] === undefined ? undefined : countOf(given["version"], "version"),
     })),
   }),
-  /** The next timers of an object that has many. */
+  /** Exports the next page of timers of an object that has too many for its record. */
   timers: operation<ObjectName & After & Pick<ExportPage, "withStamps">, TimerPage>({
     role: "admin",
     parse: fields((given) => ({
@@ -650,7 +719,10 @@ export const OPERATIONS = {
     })),
   }),
   import: operation<ImportPage, PageResult>({ role: "admin", parse: fields(importPageOf) }),
-  /** Resolves to undefined below feature level 8. Hosts before 0.8 lack this operation and the next three. */
+  /**
+   * Returns the shard's state at the start of an import, or undefined below feature level 8. Hosts before version 0.8
+   * lack this operation, and also `noteImport`, `heldObjects` and `releaseObjects`.
+   */
   importState: operation<ImportId, ImportState | undefined>({ role: "admin", parse: fields(importIdOf) }),
   /** Records the progress of an import. An empty `progress` deletes the record. */
   noteImport: operation<ImportId & Pick<ImportState, "progress">, undefined>({
@@ -670,11 +742,15 @@ export const OPERATIONS = {
     parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
   /**
-   * Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. Resolves to true for a record with
-   * `ifRevision`, which hosts before 0.7 would ignore.
+   * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation. For a record
+   * with `ifRevision` it resolves to true, which shows that the host supports the field: hosts before version 0.7 would
+   * ignore it.
    */
   checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
-  /** What an import would replace. Hosts before 0.4 lack it. */
+  /**
+   * Returns the collection sizes of the given objects, which shows what an import would replace. Hosts before version
+   * 0.4 lack this operation.
+   */
   sizes: operation<
     { readonly objects: readonly ObjectName[]; readonly withEffects?: boolean; readonly withReplies?: boolean },
     readonly CollectionSizes[]
@@ -687,8 +763,9 @@ export const OPERATIONS = {
     })),
   }),
   /**
-   * Stores rows for an object that an import writes later. Parts count from 0. With `rowVersion` it checks that rows may
-   * have this version, and resolves to true. Hosts before 0.4 ignore that, and the versions of rows.
+   * Stores rows in advance for an object that an import writes later. `part` counts from 0. If `rowVersion` is given,
+   * the host checks that rows may have this version, and resolves to true. Hosts before version 0.4 ignore both
+   * `rowVersion` and the versions of rows.
    */
   stage: operation<
     Omit<Followed, "key"> &
@@ -713,8 +790,9 @@ export const OPERATIONS = {
     })),
   }),
   /**
-   * Adds timers to an object that an import has written. Without `key` it only checks them. `missingPages` is the number of
-   * pages after this one. With it the timers are held, and are ignored unless they are the next page of a held object.
+   * Adds timers to an object that an import has written. Without `key`, it only validates the timers. `missingPages` is
+   * the number of pages that follow this page. If it is given, the timers are added as suspended, and are ignored
+   * unless they are the next page for an object whose timers are suspended.
    */
   setTimers: operation<
     {
@@ -735,9 +813,15 @@ export const OPERATIONS = {
     })),
   }),
 
-  /** Sets the bound of the change log, and resolves to it. 0 turns the log off. Hosts before 0.7 lack these two. */
+  /**
+   * Sets the size limit of the change log, and resolves to that limit. 0 turns the log off. Hosts before version 0.7
+   * lack this operation and `changes`.
+   */
   changeLog: operation<number | true, number>({ role: "admin", parse: parseBound }),
-  /** The next page of the change feed. A watch of this name takes a position, and tells when there is a further page. */
+  /**
+   * Returns the next page of the change feed. The same name can be watched with a position, to learn when a further
+   * page is available.
+   */
   changes: operation<ChangesRequest, ChangesPage<EncodedChange>>({
     role: "admin",
     parse: fields(({ position, firstSlot, lastSlot, types, asRecords, ...others }) => ({
@@ -750,18 +834,27 @@ export const OPERATIONS = {
     })),
   }),
 
-  /** Refuses deliveries until `release`, or for about `forMs`. It cancels any other hold. */
+  /**
+   * Makes the shard refuse message deliveries until `release`, or for about `forMs`. Backups use this. It cancels any
+   * other hold of this kind.
+   */
   hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
-  /** Resolves to true if the hold lasted without interruption until this release. */
+  /** Ends a `hold`. Resolves to true if the hold was in force without interruption until now. */
   release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", level: 3, parse: fields(holdOf) }),
   /** Ends the pause of a restored keyspace. */
   resume: operation<undefined, undefined>({ role: "admin", level: 3, checksApp: true, parse: () => undefined }),
 
-  /** The three steps of a split (split.ts). Repeat `freeze` until it returns the sealed index. */
+  /**
+   * `freeze`, `thaw` and `retire` are the three steps of a split (split.ts). `freeze` stops the shard from accepting
+   * commands. Repeat it until it returns a nonzero `sealedIndex`, from which on the shard's data no longer changes.
+   */
   freeze: operation<SplitOrder, Freezing>({ role: "admin", level: 4, checksApp: true, parse: fields(splitOrderOf) }),
-  /** Opens a child, or the parent of an aborted split. A `freeze` of this split that arrives later does nothing. */
+  /**
+   * Lets a shard accept commands: a new shard of a split, or the original shard if the split was aborted. A `freeze`
+   * for the same split that arrives later does nothing.
+   */
   thaw: operation<SplitOrder, undefined>({ role: "admin", level: 4, parse: fields(splitOrderOf) }),
-  /** Drops the objects of a sealed shard, which then forwards their calls. */
+  /** Deletes the objects of a shard that was split. The shard then forwards their calls to the new shards. */
   retire: operation<RetireOrder, undefined>({ role: "admin", level: 4, parse: fields(retireOrderOf) }),
 } as const;
 
@@ -780,7 +873,7 @@ export type Operate = <Name extends OperationName>(
   argument: Operations[Name][0],
 ) => Promise<Operations[Name][1]>;
 
-/** Undefined for a name that this version does not know. */
+/** Returns the description of an operation, or undefined if this version does not know the name. */
 export function operationSpec(name: string): OperationSpec | undefined {
   return Object.hasOwn(OPERATIONS, name) ? OPERATIONS[name as OperationName] : undefined;
 }
@@ -800,7 +893,9 @@ export function operateWith(send: (call: ObjectCall) => Promise<ObjectAnswer>): 
     decodeValue((await send(operationCall(shardId, name, argument))).value) as Operations[typeof name][1];
 }
 
-/** Returns the parser of an argument that is an object. */
+/**
+ * Returns a parser that decodes an argument, and passes its fields to `read`. A non-object counts as having no fields.
+ */
 function fields<Argument>(read: (given: Plain) => Argument): (args: Uint8Array) => Argument {
   return (args) => {
     const value = decodeValue(args);
@@ -812,7 +907,7 @@ function text(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 
-/** Anything but a string becomes "", which names nothing. */
+/** Returns the value if it is a string, and otherwise "". */
 function nameOf(value: unknown): string {
   return text(value) ?? "";
 }

@@ -1,16 +1,16 @@
 /**
- * The types with which a definition checks references to its own commands and effects, without any annotation.
+ * Types that let the compiler check a definition's references to its own commands and effects, without any annotation.
  *
  * TypeScript fixes a type parameter of `defineObject` as soon as the type of a function's parameter mentions it. The
  * context of the first command would therefore fix the commands and effects before they are inferred. But the
- * constraint of a type parameter is evaluated lazily. So each command here is a generic function, whose `start`,
- * `cancel`, `schedule` and `ask` are type parameters. Their constraints are evaluated when the body is checked, after
- * the inference.
+ * constraint of a type parameter is evaluated lazily. So each command here is a generic function, and the types of
+ * `start`, `cancel`, `schedule` and `ask` in its context are type parameters. Their constraints are evaluated when the
+ * body is checked, after the inference.
  *
- * A `return` expression is checked during the inference. If it calls one of those four functions, `Own` becomes
- * `unknown`, and only names are checked. The same happens to `ForDone` if a `done` destructures or returns its result,
- * which then needs an annotation. That is why `defineObject` infers the same parts several times: the types that
- * callers see are never degraded.
+ * A `return` expression, however, is checked during the inference. If it calls one of those four functions, the type
+ * parameter `Own` of `defineObject` becomes `unknown`, and only names are checked, not arguments. The same happens to
+ * `ForDone` if an effect's `done` destructures or returns its result, which then needs an annotation. That is why
+ * `defineObject` infers the same parts into several type parameters: the types that callers see are never degraded.
  */
 import type {
   AnswerOf,
@@ -26,15 +26,21 @@ import type {
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /**
- * Lets TypeScript infer from `Sites` without taking them as the context of the functions there, which TypeScript 5.5
- * could not combine with `OwnParts`. `Parts` stays `never` only if the caller gives type arguments.
+ * Lets TypeScript infer type parameters from `Sites` without using `Sites` as the contextual type of the functions in
+ * the definition. TypeScript 5.5 could not combine that contextual type with `OwnParts`. `Parts` stays `never` only if
+ * the caller gives explicit type arguments.
  */
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 
-/** Replaces a rejected promise type, so that the compiler's error message ends with the reason. */
+/**
+ * The return type that is required of a method that returns a promise. No promise matches it, so the compiler's error
+ * message ends with this explanation.
+ */
 export type NotAsync = "a command or query must not be async: do asynchronous work in an effect";
 
-/** Commands run synchronously, so one that returns a promise does not compile. */
+/**
+ * The required return type of command `M`. It makes returning a promise a compile error, as commands are synchronous.
+ */
 type Answering<M> = M extends (...args: never[]) => never
   ? unknown
   : M extends (...args: never[]) => PromiseLike<unknown>
@@ -42,14 +48,17 @@ type Answering<M> = M extends (...args: never[]) => never
     : unknown;
 
 type At<Parts, Name> = Name extends keyof Parts ? Parts[Name] : unknown;
-/** An annotation of the whole definition may leave `Args` open. */
+/**
+ * The names of the methods that have schemas in `Args`. It is `never` if `Args` has arbitrary string keys, which
+ * happens when the whole definition has a type annotation.
+ */
 type WithSchemas<Args> = string extends keyof Args ? never : keyof Args;
 type Declared<M> = M extends (context: never, ...args: infer Args) => unknown ? Args : unknown[];
 type RunOf<Effects, Name> = At<At<Effects, Name>, "run">;
 type Given<Run> = Run extends (context: never, ...args: infer Args) => unknown ? Args : never[];
 type ResultOf<Run> = Run extends (...args: never) => infer Result ? Awaited<Result> : never;
 
-/** The arguments that the schemas of an effect describe, if it has any. */
+/** The argument types that an effect's schemas describe, or `Otherwise` if the effect has no schemas. */
 type Described<Schemas, Side extends "input" | "output", Otherwise extends unknown[]> = [Schemas] extends [
   readonly ArgumentSchema[],
 ]
@@ -74,7 +83,9 @@ type Schedule<Names, Commands, Args> = <Name extends Names>(
     : Declared<At<Commands, Name>>
 ) => void;
 
-/** The names of the commands that can take this reply. */
+/**
+ * The names of the commands whose parameters accept the reply to a request with this answer type and these arguments.
+ */
 type Replying<Names, Commands, Value, Args extends readonly unknown[]> = Names extends unknown
   ? unknown extends At<Commands, Names>
     ? Names
@@ -95,8 +106,9 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 ) => void;
 
 /**
- * A context that is assignable to `CommandContext`, so that passing it to a helper evaluates none of the type
- * parameters. Its own `start`, `cancel`, `schedule` and `ask` accept no call.
+ * The part of a command's context that makes it assignable to `CommandContext`, so that passing the context to a helper
+ * function evaluates none of the type parameters. The `start`, `cancel`, `schedule` and `ask` declared here accept no
+ * call; `OwnContext` adds the usable signatures.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   readonly from: number;
@@ -113,19 +125,23 @@ interface HelperContext<State, Collections> extends CommandContext<State, Collec
 }
 
 /**
- * Hides `OwnParts` while TypeScript infers from the functions that it has already visited, because that would make
- * their type parameters circular. In that phase TypeScript substitutes the constraint of `Flag`, which is `number`.
- * Otherwise it uses the default, which is 1.
+ * Hides `OwnParts` while TypeScript infers from the functions that it has already visited, because inferring from
+ * `OwnParts` would make the type parameters of those functions circular. `Flag` tells the phases apart: during that
+ * inference TypeScript substitutes its constraint, `number`, and otherwise its default, 1.
  */
 export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readonly<Record<number, Hidden>>)[Flag];
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
 
-/** While `OwnParts` is hidden, this makes TypeScript read the `args` of an effect as a tuple. Otherwise it is `never`. */
+/**
+ * Makes TypeScript infer the `args` of an effect as a tuple, in the phase in which `NotInferred` hides `OwnParts`. In
+ * the other phase this type is `never`.
+ */
 export type SchemaTuples<Flag extends number> = ({ readonly 1: never } & Readonly<Record<number, WithTuples>>)[Flag];
 type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: readonly [] }>> };
 
 /**
- * `Known` bundles everything that is fixed before the first command. Fixing one of its parts later would fix `Own` too.
+ * The context of a command, with `start`, `schedule`, `ask` and `cancel` typed for its definition. `Known` bundles the
+ * types that are fixed before the first command, because fixing one of them later would also fix `Own`.
  */
 type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
@@ -139,7 +155,7 @@ type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], K
 };
 
 interface WithId {
-  /** The id of the effect, as `run` had it. */
+  /** The id of the effect, the same as in the context of its `run`. */
   readonly id: string;
 }
 
@@ -148,14 +164,19 @@ interface WithFrom {
   readonly from: number;
 }
 
-/** The `run` of a finished definition, which a test may call with a context that it has made by hand. */
+/**
+ * The type of an effect's `run` in the result of `defineObject`. It accepts a plain `EffectContext`, so that a test can
+ * call it with a context built by hand.
+ */
 export type Runnable<Run> = Run extends (context: infer Context, ...args: infer Args) => infer Result
   ? [Context] extends [WithFrom]
     ? (context: EffectContext, ...args: Args) => Result
     : Run
   : Run;
 
-/** The functions of a definition that get the context of a command. */
+/**
+ * The functions of a definition that get a command context: `commands`, `alarm`, and `done` and `failed` of effects.
+ */
 export interface OwnParts<
   State,
   Collections,
@@ -178,7 +199,7 @@ export interface OwnParts<
       ...args: Name extends WithSchemas<Args> ? ArgumentsOf<At<Args, Name>, "output"> : never[]
     ) => Answering<At<Commands, Name>>;
   };
-  /** Runs like a command when the time of `wakeAt` has come. */
+  /** Runs like a command when the time that was set with `wakeAt` is reached. */
   alarm?<
     S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
     T extends Schedule<CommandName, At<Own, "commands">, Args>,

@@ -1,38 +1,41 @@
 /**
- * The interface between a host's replicated objects and everything that brings calls to them: the gRPC service, the
- * test kit, and programs that run hosts. Arguments and answers are bytes here (value.ts), so that a service can pass
- * them on without knowing the objects.
+ * The interface between a host's replicated objects and the code that passes calls to them: the gRPC service, the test
+ * kit, and programs that run hosts. Arguments and answers are bytes here (value.ts), so that a service can pass them on
+ * without knowing the objects.
  */
 import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
 
-/** Runs a query when there is memory for its answer, and counts the answer. Rejects with DL_ERR_SYSTEM_BUSY. */
+/**
+ * Runs a query (`find`) once there is memory for its answer, and counts the answer against the memory limit. Rejects
+ * with DL_ERR_SYSTEM_BUSY.
+ */
 export type LookUp = <T>(find: () => T | Promise<T>) => Promise<T>;
 
 /** Time limit and cancellation of a call. */
 export interface ObjectCallOptions {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
-  /** Runs each query, for callers whose answers wait in the memory of this host. @internal */
+  /** Wraps each query, to limit memory. Set by callers whose answers are buffered on this host. @internal */
   readonly lookUp?: LookUp;
 }
 
 /** Identifies a command over all of its attempts, so that the command is applied once. */
 export interface CallId {
-  /** Unique among all clients, for example a random UUID. At most 64 characters. */
+  /** The id of the client. It must be unique among all clients, for example a random UUID. At most 64 characters. */
   readonly client: string;
-  /** Rises with each command of the client, from 1. */
+  /** The command's sequence number, which rises with each command of the client, from 1. */
   readonly number: number;
   /**
-   * Time of the host in milliseconds since 1970 after which no attempt is accepted. The client sets it at the first
-   * attempt, at most five minutes ahead, and repeats it unchanged.
+   * The deadline after which no attempt is accepted, in milliseconds since 1970 on the host's clock. The client sets it
+   * at the first attempt, at most five minutes ahead, and repeats it unchanged.
    */
   readonly latestMs: number;
-  /** The client has the answers to all of its commands up to this number, and never repeats them. 0: to none. */
+  /** The client has received the answers to all its commands up to this number, and never repeats them. 0 if none. */
   readonly confirmed: number;
   /**
-   * Another `client` under which this command may have been sent. An answer that is stored under it also counts.
-   * @internal
+   * Another client id under which this command may have been sent. An answer that is stored under that id also counts
+   * as this command's answer. @internal
    */
   readonly alias?: string;
 }
@@ -47,19 +50,22 @@ export interface ObjectCall {
   readonly name: string;
   /** The encoded list of arguments. */
   readonly args: Uint8Array;
-  /** Required for commands, ignored for queries. */
+  /** The id that makes retries safe. It is required for commands, and ignored for queries. */
   readonly id?: CallId | undefined;
   /** Name of the authenticated caller. */
   readonly caller?: string | undefined;
-  /** Refuses commands, and queries with arguments, that have no schemas. */
+  /** If true, the call is refused unless the method has schemas in `args`. A query without arguments needs none. */
   readonly needsSchema?: boolean | undefined;
-  /** Refuses types without `authorize`. */
+  /** If true, the call is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean | undefined;
-  /** With `BROWSER_MARK`: the web server's own code makes the call, so it needs no schemas and no `authorize`. @internal */
+  /**
+   * Only for a type with the prefix `BROWSER_MARK`. True if the web server's own code makes the call, and not a
+   * browser, so that the call needs no schemas and no `authorize`. @internal
+   */
   readonly isFromServer?: boolean | undefined;
 }
 
-/** The answer to a call. Everything it depends on is committed. */
+/** The answer to a call. Every state change that it depends on is committed. */
 export interface ObjectAnswer {
   /** The encoded return value, or the encoded data of the refusal. */
   readonly value: Uint8Array;
@@ -70,7 +76,7 @@ export interface ObjectAnswer {
 }
 
 /**
- * Receives the result of each of several calls, exactly once. Its methods neither throw nor make further calls.
+ * Receives the result of each call of a batch, exactly once. Its methods must not throw or make further calls.
  * @internal
  */
 export interface Recipient {
@@ -78,21 +84,21 @@ export interface Recipient {
   fail(position: number, error: unknown): void;
 }
 
-/** One of the calls of a batch. @internal */
+/** Refers to one call of a batch by its position. @internal */
 export interface Positioned {
   readonly position: number;
 }
 
-/** Calls of objects of one shard that have arrived together. None is an operation. @internal */
+/** Object calls for one shard that have arrived together. None of them is a shard operation. @internal */
 export interface CallBatch extends Recipient {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
-  /** Like `fail` for each call, at the cost of one. No call of the batch may have ended. */
+  /** Fails all calls of the batch, more cheaply than calling `fail` for each. None of them may have a result yet. */
   failAll?(error: unknown): void;
   /**
-   * Completes each of these queries with what `find` returns or throws, when there is memory for the answer. Never
-   * rejects.
+   * Runs `find` for each query once there is memory for its answer, and completes the query with what `find` returns or
+   * throws. Never rejects.
    */
   lookUp<Query extends Positioned>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
 }
@@ -109,19 +115,22 @@ export interface ObjectListing {
   readonly caller?: string | undefined;
 }
 
-/** Marks the state machine of an object shard, for code that does not load objects. */
+/**
+ * A property key that marks a state machine as that of an object shard, so that code can recognize it without importing
+ * the objects implementation.
+ */
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
-/** The method of an object shard that returns its `SplitLoad`. */
+/** The key of the method of an object shard's state machine that returns its `SplitLoad`. */
 export const SPLIT_LOAD = Symbol.for("drumline.splitLoad");
 
-/** Position and caller for `ObjectCalls.watch`, besides its time limit and cancellation. */
+/** Options of `ObjectCalls.watch`: where to resume and who the caller is, besides the time limit and cancellation. */
 export interface ObjectWatchOptions extends ObjectCallOptions {
   /** Index of the last answer that the reader has seen. */
   readonly after?: Index;
-  /** Refuses types without `authorize`. */
+  /** If true, the watch is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean;
-  /** Returns the caller, given the one that the query names. Default: the one that it names. */
+  /** Maps the caller that the encoded query names to the caller that is used. Default: the named caller is used. */
   readonly callerOf?: (named: string | undefined) => string | undefined;
 }
 
@@ -138,16 +147,17 @@ export interface ObjectCalls {
   call(call: ObjectCall, options?: ObjectCallOptions): Promise<ObjectAnswer>;
   /** Resolves to a page of keys; an empty one is the last. */
   list(listing: ObjectListing, options?: ObjectCallOptions): Promise<readonly string[]>;
-  /** Watches a query of an object. watch-codec.ts has the form of the query and of the values. */
+  /** Watches a query of an object. watch-codec.ts describes the encoding of the query and of its answers. */
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** Replaces the type in a call of an operation on the whole shard (operations.ts). No real type has an empty name. */
+/** The value of `type` in a call of a shard operation (operations.ts). No real object type has an empty name. */
 export const OPERATION_TYPE = "";
 
 /**
- * Prefixes the type in a call or watch that a web server makes on behalf of a user. The sender needs role web, and
- * names the caller. No type has this character, so hosts of version 0.2 refuse the call.
+ * The prefix of the object type in a call or watch that a web server makes on behalf of a user. The sender needs the
+ * role `web`, and states the caller's name. No type name contains this character, so hosts of version 0.2 refuse such a
+ * call.
  */
 export const BROWSER_MARK = "@";
 
@@ -159,7 +169,7 @@ export function isOperationCall({ type }: Pick<ObjectCall, "type">): boolean {
   return type === OPERATION_TYPE;
 }
 
-/** Returns the type without `BROWSER_MARK`, or undefined if it has no such mark. */
+/** Returns the type name without the prefix `BROWSER_MARK`, or undefined if it does not have that prefix. */
 export function typeForBrowser(type: string): string | undefined {
   return type.startsWith(BROWSER_MARK) ? type.slice(BROWSER_MARK.length) : undefined;
 }

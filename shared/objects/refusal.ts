@@ -6,9 +6,14 @@ import { isUnmarkedRefusal } from "../codec/older-peers.js";
 import { isError } from "../kinds.js";
 
 const CODE_CHARS_MAX = 200;
-/** Marks the refusals of all copies of this package. */
+/**
+ * Marks Refusal errors. It is a registered symbol, so that all copies of this package recognize each other's errors.
+ */
 const REFUSAL = Symbol.for("drumline.refusal");
-/** A key on the TypeError for an invalid code. It holds the code and the data that were passed. */
+/**
+ * The Refusal constructor throws a TypeError for an invalid code. This property of the TypeError keeps the code and the
+ * data that were passed.
+ */
 const INTENDED = Symbol.for("drumline.refusal.intended");
 
 function isCode(code: unknown): code is string {
@@ -53,7 +58,8 @@ export class Refusal extends Error {
 }
 
 Object.defineProperty(Refusal.prototype, REFUSAL, { value: true });
-// `error instanceof Refusal` holds for other copies too. Subclasses inherit this function, and keep the usual check.
+// Makes `error instanceof Refusal` true for a Refusal from another copy of this package too. Subclasses inherit this
+// function, but get the usual prototype check.
 Object.defineProperty(Refusal, Symbol.hasInstance, {
   value(this: unknown, error: unknown): boolean {
     return (this === Refusal && isRefusal(error)) || Function.prototype[Symbol.hasInstance].call(this, error);

@@ -1,8 +1,8 @@
-/** `RetryAfter` and `GiveUp`: the errors with which an effect decides about its next attempt. */
+/** `RetryAfter` and `GiveUp`: the errors that an effect throws to delay its next attempt, or to stop retrying. */
 import { isError } from "../kinds.js";
 import { shown } from "./order.js";
 
-/** These mark the errors of all copies of this package. */
+/** Registered symbols that mark these errors, so that all copies of this package recognize each other's errors. */
 const RETRY_AFTER = Symbol.for("drumline.retryAfter");
 const GIVE_UP = Symbol.for("drumline.giveUp");
 
@@ -61,7 +61,10 @@ export function isGiveUp(error: unknown): error is GiveUp {
   return isError(error) && GIVE_UP in error;
 }
 
-/** Makes `instanceof` hold for other copies too. Subclasses inherit the function, and keep the usual check. */
+/**
+ * Marks an error class with `symbol`, and makes `instanceof` also accept the errors of other copies of this package.
+ * Subclasses inherit the `instanceof` function, but get the usual prototype check.
+ */
 function mark(kind: { readonly prototype: Error }, symbol: symbol, isOfKind: (error: unknown) => boolean): void {
   Object.defineProperty(kind.prototype, symbol, { value: true });
   Object.defineProperty(kind, Symbol.hasInstance, {

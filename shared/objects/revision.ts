@@ -16,7 +16,7 @@ export function isConditional(record: unknown): boolean {
   return isPlain(record) && record["ifRevision"] !== undefined;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Throws DL_ERR_INVALID_ARGUMENT unless `revision` has the form that `revisionText` returns. */
 export function checkRevision(revision: unknown, what: string): void {
   if (typeof revision === "string" && /^\d+-[0-9a-f]{8}$/.test(revision)) return;
   throw invalid(

@@ -45,17 +45,23 @@ export type WithOptional<Args extends unknown[]> = Args extends [...infer First,
     : Args
   : Args;
 
-/** Arguments that do not fit their schemas. The message is for the caller, unlike a schema's exception in `cause`. */
+/**
+ * Thrown for arguments that do not match their schemas. The message may be shown to the caller, but `cause`, which is
+ * an exception thrown by a schema, may not.
+ */
 export class WrongArguments extends Error {}
 
-/** The source text of `Number`, `String` and `Boolean` in every realm. */
+/** Matches the source text of the constructors `Number`, `String` and `Boolean`, which is the same in every realm. */
 const PRIMITIVE = /^function (Number|String|Boolean)\(\) \{ \[native code\] \}$/;
 
 export function isArgumentSchema(value: unknown): value is ArgumentSchema {
   return "~standard" in Object(value) || (typeof value === "function" && PRIMITIVE.test(String(value)));
 }
 
-/** True for a promise of any realm or library. Its rejection is ignored, because it would crash the process. */
+/**
+ * True for a promise of any realm or library (any thenable). As a side effect, it suppresses the rejection of a native
+ * promise, because an unhandled rejection would crash the process.
+ */
 export function isPromised(value: unknown): value is PromiseLike<unknown> {
   if (typeof value !== "object" || value === null || typeof Reflect.get(value, "then") !== "function") return false;
   // Do not touch other thenables: a query builder, for example, would start its query.
@@ -63,7 +69,10 @@ export function isPromised(value: unknown): value is PromiseLike<unknown> {
   return true;
 }
 
-/** Returns the arguments as the schemas convert them. `what` names the method. Throws WrongArguments. */
+/**
+ * Validates the arguments, and returns them as converted by their schemas. `what` names the method in error messages.
+ * Throws WrongArguments.
+ */
 export function checkArguments(args: readonly unknown[], schemas: readonly ArgumentSchema[], what: string): unknown[] {
   if (args.length > schemas.length) {
     throw new WrongArguments(`${PHRASES.argumentCount(what, args.length)} ${schemas.length}`);
@@ -90,8 +99,8 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
   }
   const result = schema["~standard"].validate(value);
   if (!isPromised(result)) return result;
-  // After any exception, zod retries asynchronously. Its synchronous method shows whether the schema threw or is really
-  // asynchronous.
+  // The result is a promise. zod also returns one after any exception, because it then retries asynchronously. Its
+  // synchronous `safeParse` shows whether the schema threw or is really asynchronous.
   try {
     if ("safeParse" in schema && typeof schema.safeParse === "function") schema.safeParse(value);
   } catch (thrown) {

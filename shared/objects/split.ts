@@ -5,12 +5,17 @@ import { invalid } from "../input/arguments.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
 import type { Plain } from "./value.js";
 
-/** Split ids increase from 1. A request for a split that has ended changes nothing. */
+/**
+ * A request that belongs to one split. Split ids increase from 1. A request for a split that has ended has no effect.
+ */
 export interface SplitOrder {
   readonly splitId: number;
 }
 
-/** A child has the parent's slots from `firstSlot` up to the next child's. */
+/**
+ * One of the two new shards of a split. It gets the original shard's slots (keys are hashed to slots) from `firstSlot`
+ * up to the `firstSlot` of the next child.
+ */
 export interface ChildShard {
   readonly shardId: ShardId;
   readonly firstSlot: number;
@@ -22,15 +27,21 @@ export interface RetireOrder extends SplitOrder {
 }
 
 export interface Freezing {
-  /** The log index at which the children begin. 0 unless the shard is sealed or retired under this split id. */
+  /**
+   * The log index from which on the shard's data no longer changes, and at which the two new shards begin. It is 0
+   * until the shard has reached that phase (sealed, and later retired) in this split.
+   */
   readonly sealedIndex: number;
 }
 
-/** The answer to the claims and reports of attempts that began before a split. */
+/**
+ * The answer to the shard operation `attempts`, which forwards the claims and results of effect attempts that began
+ * before a split.
+ */
 export interface InheritedAttempts {
-  /** False while a shard that should get them is frozen. They must then be sent again. */
+  /** False if a shard that should get the claims and results is frozen by a split. They must then be sent again. */
   readonly isApplied: boolean;
-  /** The ids of the tasks whose claims are still valid. */
+  /** The ids of the effects whose claims are still valid. */
   readonly running: readonly number[];
 }
 

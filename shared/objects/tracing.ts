@@ -14,11 +14,11 @@ interface CallTrace extends TracedObject {
 
 interface EffectTrace extends TracedObject {
   readonly name: string;
-  /** Counts from 1. */
+  /** The number of this attempt, from 1. */
   readonly attempt: number;
 }
 
-/** Check `hasSubscribers` before making a context, so that an untraced call allocates nothing. */
+/** A tracing channel. Check `hasSubscribers` before creating a context, so that an untraced call allocates nothing. */
 interface Tracer<Context extends object> extends Pick<TracingChannel<unknown, Context>, "start"> {
   readonly hasSubscribers: boolean;
   tracePromise<Result>(run: () => Promise<Result>, context: Context): Promise<Result>;

@@ -13,16 +13,16 @@ export type Tree = Plain | unknown[];
 
 /** What the encoding of a value would lose. */
 export interface Loss {
-  /** The property that is lost; undefined if the value itself is at fault. */
+  /** The property that would be lost. Undefined if the problem is the value itself, such as its class. */
   readonly key?: string | symbol;
   readonly reason: string;
 }
 
-/** The last index of an array. A greater number is the name of an ordinary property. */
+/** The highest possible array index. A greater number is the name of an ordinary property. */
 const INDEX_MAX = 2 ** 32 - 2;
 /**
- * A long path is shown with this many steps at each end, and characters per step, because error texts are truncated at
- * their end.
+ * An error message shows only `STEPS_SHOWN` steps at each end of a long property path, and `STEP_CHARS_MAX` characters
+ * per step. Error messages are truncated, so a long path would push out the text that follows it.
  */
 const STEPS_SHOWN = 5;
 const STEP_CHARS_MAX = 40;
@@ -52,7 +52,7 @@ export function isDate(value: unknown): value is Date {
   return typeof value === "object" && types.isDate(value);
 }
 
-/** The milliseconds of a Date, whatever its class overrides. NaN if it is invalid. */
+/** Returns the milliseconds of a Date, even if a subclass overrides `getTime`. NaN for an invalid Date. */
 export function millisecondsOf(date: Date): number {
   return Date.prototype.getTime.call(date);
 }
@@ -76,8 +76,8 @@ function classNameOf(prototype: object | null): unknown {
 }
 
 /**
- * Checks only the value itself, not its nested parts. Undefined if nothing would be lost, or if the value is of an
- * unsupported kind.
+ * Returns what encoding this value would lose. Only the value itself is checked, not its nested parts. Returns
+ * undefined if nothing would be lost, or if the value is of an unsupported kind.
  */
 export function lossOf(value: object): Loss | undefined {
   if (Array.isArray(value)) return classLoss(value, Array) ?? propertyLoss(value, true);
@@ -95,8 +95,9 @@ function classLoss(value: object, type: { readonly name: string; readonly protot
 }
 
 /**
- * Fake timers replace the global class by a subclass. Its instances count as plain, also after the timers are removed:
- * the fake dates of Sinon, Jest and Vitest name the real class in a hidden property `constructor`.
+ * Returns what encoding a Date would lose. Fake timers replace the global Date class by a subclass, whose instances
+ * must count as plain Dates, even after the fake timers are removed. The fake dates of Sinon, Jest and Vitest are
+ * recognized by a non-enumerable property `constructor` that refers to the real class.
  */
 function dateLoss(date: Date): Loss | undefined {
   const own = Object.getOwnPropertyDescriptor(date, "constructor");
@@ -123,8 +124,8 @@ function propertyLoss(value: object, isArray: boolean): Loss | undefined {
 }
 
 /**
- * Detects extra properties by comparing with a plain view, because listing the keys would create a string for each
- * byte.
+ * Finds extra properties of a byte array, which encoding would lose. It compares the array with a plain view of the
+ * same bytes, because listing the keys would create a string for each byte.
  */
 function bytesLoss(bytes: Uint8Array): Loss | undefined {
   const bare = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);

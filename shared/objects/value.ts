@@ -8,9 +8,10 @@
  *           text (without tag) and value · map: varint count, then key and value · dictionary: as an object ·
  *           hole (only as an element of an array): nothing · date: its milliseconds since 1970, as an integer with a tag
  *
- * Version 0.2 cannot read dictionaries and holes. They are written only with `exact`; otherwise a dictionary is written
- * as an object, and a hole as undefined. Version 0.3 cannot read dates. They have no other form, so that such a reader
- * gets an error and never a wrong value, and they are refused for the log of a shard below feature level 4.
+ * A dictionary is an object without a prototype. Version 0.2 cannot read dictionaries and holes, so they are written
+ * only with `exact`; otherwise a dictionary is written as an object, and a hole as undefined. Version 0.3 cannot read
+ * dates. Dates have no fallback encoding, so that such a reader gets an error and never a wrong value. They must not be
+ * written to the log of a shard below feature level 4, and are refused there.
  */
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
@@ -59,13 +60,15 @@ export const Tag = {
 
 /** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
 export const DEPTH_MAX = 100;
-/** Up to these lengths a loop is faster than a call into the runtime. */
+/**
+ * Up to these lengths, a JavaScript loop writes a string, reads a string, or copies bytes faster than a native call.
+ */
 const SHORT_TEXT = 40;
 const SHORT_READ = 8;
 const SHORT_COPY = 32;
 /**
- * Initial sizes of a buffer. Most arguments are small, and small buffers come from a pool, which larger sizes would use
- * up sooner.
+ * Initial sizes of a writer's buffer. Most arguments are small. Small buffers come from Node's buffer pool, which
+ * larger initial sizes would use up sooner.
  */
 const FIRST_BYTES = 256;
 const SMALL_BYTES = 64;
@@ -74,8 +77,8 @@ const SMALL_BYTES = 64;
 const MIN_HEAP_BYTES = { header: 16, container: 24, part: 8 };
 
 /**
- * Far above all limits of objects. It stops the encoding of a huge sparse array, or of a value that references the same
- * parts many times.
+ * Maximum size of an encoded value, far above all size limits of objects. It stops the encoding of a huge sparse array,
+ * or of a value that references the same parts many times.
  */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
 const ALLOWED =
@@ -83,20 +86,29 @@ const ALLOWED =
 
 /** How a value is written. */
 export interface Encoding {
-  /** Keeps dictionaries and the holes of arrays. Only for readers of version 0.3 or later. */
+  /**
+   * If true, objects without a prototype (dictionaries) and holes in arrays are preserved. Only version 0.3 and later
+   * can decode the result.
+   */
   readonly exact: boolean;
-  /** Rejects a value if the encoding would lose anything else, such as a getter. Without it, such parts are omitted. */
+  /**
+   * If true, a value is rejected if the encoding would lose anything else, such as a getter. If false, such parts are
+   * omitted.
+   */
   readonly strict: boolean;
-  /** Returns the current content of an object, which is faster than reading it through a proxy. */
+  /**
+   * Unwraps the proxies of a state that a command is changing. `contentOf` returns the current content of an object,
+   * which is faster than reading it through its proxy.
+   */
   readonly draft: { contentOf(value: object): object } | undefined;
 }
 
-/** For arguments, answers and messages, which may go to any version. */
+/** The encoding for arguments, answers and messages, which any version of Drumline must be able to decode. */
 export const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
-/** For stored states. They hold only what their shard's feature level allows. */
+/** The encoding for stored states. A stored state contains only values that its shard's feature level allows. */
 export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
 
-/** True if the states of a shard with this feature level keep dictionaries and holes. */
+/** True if a shard at this feature level preserves objects without a prototype and holes in arrays in its states. */
 export function isExactAt(level: number): boolean {
   return shardSupports(level, "exactValues");
 }
@@ -114,13 +126,16 @@ export function encodeWith(value: unknown, what: string, encoding: Encoding, lev
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
 }
 
-/** True if a value with this `EXACT` encoding certainly has the same `PORTABLE` encoding. It decodes nothing. */
+/**
+ * True if the value with these `EXACT` bytes certainly has the same bytes in the `PORTABLE` encoding. It only searches
+ * for tag bytes without decoding, so it may return false for a portable value.
+ */
 export function isSurelyPortable(exact: Uint8Array): boolean {
   const { includes } = Uint8Array.prototype;
   return !includes.call(exact, Tag.Dictionary) && !includes.call(exact, Tag.Hole);
 }
 
-/** False if the encoded value certainly holds no Date. It decodes nothing. */
+/** A quick check without decoding. False means that the encoded value certainly contains no Date. */
 export function mayHoldDate(bytes: Uint8Array): boolean {
   return bytes.includes(Tag.Date);
 }
@@ -141,8 +156,8 @@ export function checkLevel(bytes: Uint8Array, what: string, level: number): void
 }
 
 /**
- * Returns a deep copy of a state or of a part of it, for which `structuredClone` fails because it is a proxy. Throws
- * DL_ERR_INVALID_ARGUMENT for values that a state cannot hold.
+ * Returns a deep copy of a state or of a part of it. Use it instead of `structuredClone`, which fails because the state
+ * is a proxy. Throws DL_ERR_INVALID_ARGUMENT for values that a state cannot contain.
  */
 export function copyValue<Value>(value: Value): Value {
   return decodeValue(encodeWith(value, "the value to copy", EXACT)) as Value;
@@ -156,7 +171,10 @@ export function decodeValue(bytes: Uint8Array): unknown {
   return value;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT unless the value can be the root of a state. Encoding it checks its parts. */
+/**
+ * Throws DL_ERR_INVALID_ARGUMENT unless the value can be the root of a state: a plain object or an array. Its nested
+ * parts are checked later, when it is encoded.
+ */
 export function checkTree(state: unknown, what: string): Tree {
   if (isPlain(state) || Array.isArray(state)) return state;
   throw invalid(`${what} must be a plain object or an array`);
@@ -169,7 +187,9 @@ export function readTree(reader: ValueReader): Tree {
   throw new MalformedError("a state is not a plain object or an array");
 }
 
-/** Like `readTree`, but does not build the state. Returns the result of `skipValue`. */
+/**
+ * Like `readTree`, but skips the state instead of building it. Returns a lower bound for its heap size when decoded.
+ */
 export function skipTree(reader: ValueReader): number {
   const start = reader.offset;
   const tag = reader.u8();
@@ -187,7 +207,7 @@ export class ValueWriter {
   #encoding = PORTABLE;
   #level = FEATURE_LEVEL;
   readonly #bytesMax: number;
-  /** Keys from the outermost value to the current one, and the values that have these keys. */
+  /** The keys from the outermost value to the value being written, and the containers that these keys belong to. */
   readonly #path: unknown[] = new Array(2);
   readonly #owners: object[] = new Array(2);
 
@@ -198,8 +218,8 @@ export class ValueWriter {
   }
 
   /**
-   * Starts a new value. `what` names the value in the message of an error. A value that goes into a log must have the
-   * feature `level` of its shard, so that what the shard cannot store is refused.
+   * Starts a new value. `what` names the value in error messages. For a value that goes into a Raft log, `level` must
+   * be the shard's feature level, so that parts which the shard cannot store are refused.
    */
   begin(what: string, encoding = PORTABLE, level = FEATURE_LEVEL): this {
     this.#level = level;
@@ -244,7 +264,9 @@ export class ValueWriter {
     return bytes;
   }
 
-  /** Reserves space for a u32 length, and returns the start for `endFrame`. */
+  /**
+   * Reserves four bytes for a length prefix, and returns the offset to pass to `endFrame`, which fills in the length.
+   */
   beginFrame(): number {
     this.#room(4);
     this.#length += 4;
@@ -266,7 +288,7 @@ export class ValueWriter {
     this.#depth -= 1;
   }
 
-  /** Names the part that is written next, for errors. */
+  /** Records the key of the part that is written next, so that an error message can show its path. */
   at(key: unknown): this {
     this.#path[this.#depth] = key;
     return this;
@@ -309,14 +331,14 @@ export class ValueWriter {
     return this;
   }
 
-  /** Bytes without a length. */
+  /** Writes bytes without a length prefix. */
   raw(value: Uint8Array): this {
     this.#room(value.length);
     this.#put(value);
     return this;
   }
 
-  /** Bytes without a length, given as characters up to U+00FF. */
+  /** Writes bytes without a length prefix. They are given as a string of characters up to U+00FF. */
   rawLatin1(value: string): this {
     this.#room(value.length);
     this.#length += this.#bytes.write(value, this.#length, "latin1");
@@ -332,7 +354,7 @@ export class ValueWriter {
     this.#length = at + length;
   }
 
-  /** The total length, then the pieces. */
+  /** Writes the pieces as one byte array: their total length, and then their bytes. */
   blobs(pieces: readonly Uint8Array[]): this {
     let length = 0;
     for (const piece of pieces) length += piece.length;
@@ -341,7 +363,7 @@ export class ValueWriter {
     return this;
   }
 
-  /** Well-formed text. */
+  /** Writes a string as its length and its UTF-8. The string must not contain half of a surrogate pair. */
   text(value: string): this {
     if (value.length <= SHORT_TEXT && this.#ascii(value)) return this;
     const length = Buffer.byteLength(value);
@@ -364,7 +386,7 @@ export class ValueWriter {
     return true;
   }
 
-  /** A stored state among other fields. */
+  /** Writes a stored state in the `EXACT` encoding, whichever encoding the writer uses for other values. */
   exact(state: Tree): this {
     const encoding = this.#encoding;
     this.#encoding = EXACT;
@@ -373,7 +395,7 @@ export class ValueWriter {
     return this;
   }
 
-  /** An element of an array, or its hole. */
+  /** Writes one element of an array, or the tag for a hole. */
   element(list: readonly unknown[], index: number): this {
     const value = list[index];
     const isHole = value === undefined && this.#encoding.exact && !(index in list);
@@ -432,7 +454,7 @@ export class ValueWriter {
     this.u8(Tag.Date).#number(timeMs);
   }
 
-  /** Throws if the encoding would lose part of the value that is written next. */
+  /** Throws if encoding `value`, which is about to be written, would lose part of it, such as a getter. */
   checkWhole(value: object): void {
     const loss = lossOf(value);
     if (loss !== undefined) throw this.#refusal(loss.reason, loss.key);
@@ -464,7 +486,7 @@ export class ValueWriter {
     this.leave();
   }
 
-  /** The key of a property. */
+  /** Writes the name of a property. */
   key(key: string): this {
     if (key === "__proto__") throw this.#refusal("is a reserved name");
     if (!key.isWellFormed()) throw this.#refusal("has half of a surrogate pair in its name");
@@ -494,8 +516,9 @@ export class ValueWriter {
 }
 
 /**
- * Recently decoded property names, by a hash of their length and their first and last byte. Most objects of a type have the
- * same names, and V8 would have to look up each new string in its own table before using it as a property name.
+ * A cache of recently decoded property names, indexed by a hash of their length and their first and last byte. Most
+ * objects of a type have the same names. Reusing the strings is faster, because V8 must look up each new string in its
+ * string table before it can use it as a property name.
  */
 const RECENT_KEYS: string[] = new Array(1024).fill("");
 
@@ -552,35 +575,35 @@ export class ValueReader {
     throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
   }
 
-  /** Number of items, each of which has at least one byte. */
+  /** Reads a number of items. Each item has at least one byte, so a count above the remaining bytes is malformed. */
   count(): number {
     const count = this.varint();
     if (count > this.#bytes.length - this.#at) throw new MalformedError(`${count} items in a value that ends before`);
     return count;
   }
 
-  /** A count, then this number of items. */
+  /** Reads a count, and then that many items. */
   items<T>(read: (reader: this) => T): T[] {
     const list: T[] = [];
     for (let left = this.count(); left > 0; left--) list.push(read(this));
     return list;
   }
 
-  /** Like `items`, for a list that is never changed. Most are empty, and then take no memory. */
+  /** Like `items`, for a list that is never changed. Most such lists are empty, and then share one array. */
   list<T>(read: (reader: this) => T): readonly T[] {
     if (this.#bytes[this.#at] !== 0) return this.items(read);
     this.#at += 1;
     return NONE;
   }
 
-  /** A view into the input. */
+  /** Reads a length-prefixed byte array, and returns it as a view into the input. */
   blob(): Uint8Array {
     const length = this.varint();
     const at = this.#take(length);
     return this.#bytes.subarray(at, at + length);
   }
 
-  /** Bytes as characters up to U+00FF. */
+  /** Reads a length-prefixed byte array, and returns it as a string of characters up to U+00FF. */
   latin1(): string {
     const length = this.varint();
     const at = this.#take(length);
@@ -601,7 +624,8 @@ export class ValueReader {
   }
 
   /**
-   * Skips the next text if it equals `text`, without allocating a string. May miss a text that is long or not ASCII.
+   * If the next string equals `text`, skips it and returns true, without allocating a string. For a long or non-ASCII
+   * `text`, it may return false although the strings are equal.
    */
   skips(text: string): boolean {
     const { length } = text;
@@ -680,7 +704,7 @@ export class ValueReader {
     if (tag === Tag.Integer) this.varint();
     else if (tag === Tag.Bytes) this.skipBlob();
     else {
-      // The other values are small, or rare.
+      // All other kinds of values are small or rare, so they are simply decoded.
       this.#at -= 1;
       this.value();
     }
@@ -757,7 +781,7 @@ export class ValueReader {
     return list;
   }
 
-  /** Appends an element or a hole to the array. */
+  /** Reads one array element or hole, and appends it to `list`. */
   element(list: unknown[]): void {
     if (this.#bytes[this.#at] === Tag.Hole) {
       this.#at += 1;

@@ -23,7 +23,7 @@ export function encodeWatchQuery(query: Query): Uint8Array {
   return writeMessage(new ValueWriter(), query).text(caller).u8(origin).finish();
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Decodes a watched query. Throws DL_ERR_INVALID_ARGUMENT if the bytes are not a query of an object. */
 export function decodeWatchQuery(bytes: Uint8Array): Query {
   const r = new ValueReader(bytes);
   try {
@@ -43,7 +43,7 @@ export function encodeWatchAnswer({ refusal = "", value }: ObjectAnswer): Uint8A
   return new ValueWriter().text(refusal).blob(value).finish();
 }
 
-/** Throws MalformedError. */
+/** Decodes one answer to a watched query. Throws MalformedError. */
 export function decodeWatchAnswer(bytes: unknown, index: number): ObjectAnswer {
   if (!(bytes instanceof Uint8Array)) throw new MalformedError("the answer to a watched query is missing");
   const r = new ValueReader(bytes);
