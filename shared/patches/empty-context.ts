@@ -1,7 +1,7 @@
 /**
  * Runs code outside of every async context. Timers, streams and promises pass the stores of AsyncLocalStorage on to
- * whatever they call, so work that many callers share would otherwise run in the context of the first one: in its trace,
- * and with its user.
+ * whatever they call, so work that many callers share would otherwise run in the context of the first caller, with that
+ * caller's trace and user.
  *
  * `AsyncLocalStorage.snapshot()` at the import of this file would not do. A module is evaluated in the context of the
  * code that imports it, and a framework that loads its routes on demand imports it during a request.
@@ -10,12 +10,13 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { warnNoEffect } from "./no-effect.js";
 
 /**
- * Node has no function that exits all storages. An AsyncResource keeps its inherited stores under symbols with these
- * names: one per storage up to Node 22, and one for all from Node 24 on.
+ * The names of the symbols under which an AsyncResource keeps the stores that it inherits: one symbol per
+ * AsyncLocalStorage up to Node 22, and one for all from Node 24 on. They are cleared directly, because Node has no
+ * function that exits all storages.
  */
 const INHERITED: readonly unknown[] = ["kResourceStore", "context_frame"];
 
-/** Code that is called in its scope sees no store. */
+/** Returns an AsyncResource in whose scope every AsyncLocalStorage is empty. */
 export function emptyContext(): AsyncResource {
   const resource = new AsyncResource("drumline", { requireManualDestroy: true });
   for (const symbol of Object.getOwnPropertySymbols(resource)) {
@@ -24,7 +25,10 @@ export function emptyContext(): AsyncResource {
   return resource;
 }
 
-/** Each call gets a context of its own, so that `enterWith` of one does not reach the next. */
+/**
+ * Calls `run` with every AsyncLocalStorage empty. Each call gets a new context, so that `enterWith` in one call does
+ * not affect the next.
+ */
 export function inEmptyContext<T>(run: () => T): T {
   const resource = emptyContext();
   try {
@@ -34,7 +38,7 @@ export function inEmptyContext<T>(run: () => T): T {
   }
 }
 
-/** Warns if a version of Node keeps its stores under other names. */
+/** Checks that `inEmptyContext` works, and warns if this version of Node keeps its stores under other names. */
 export function checkEmptyContext(): void {
   const probe = new AsyncLocalStorage<true>();
   // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those

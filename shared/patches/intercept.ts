@@ -2,9 +2,9 @@
  * Intercepts the requests for one path of an HTTP server, before any listener sees them. An ordinary listener could not
  * do that, because the other listeners would answer too: most WebSocket libraries accept or destroy every upgrade.
  *
- * Invariant: all other requests behave as they would without this file. So Drumline never leaves an `upgrade` listener
- * on the server. While a server has one, Node emits no `request` for `Upgrade: h2c`, and libraries leave unknown paths
- * to that listener.
+ * Invariant: all other requests behave as if nothing were intercepted. So Drumline never leaves an `upgrade` listener
+ * on the server. While a server has such a listener, Node emits no `request` for `Upgrade: h2c`, and libraries leave
+ * unknown paths to that listener.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
@@ -12,7 +12,7 @@ import type { Duplex } from "node:stream";
 import { invalid } from "../input/arguments.js";
 import { warnNoEffect } from "./no-effect.js";
 
-/** The server has the set of its attached paths under this key, for all copies of this package. */
+/** The key under which a server stores the set of its intercepted paths. All copies of this package share it. */
 const PATHS = Symbol.for("drumline.attachedPaths");
 
 export interface Handlers {
@@ -20,7 +20,7 @@ export interface Handlers {
   onClientRequest(request: IncomingMessage, response: ServerResponse): void;
 }
 
-/** Returns true to make Node emit `upgrade` for the request. It must then add a listener for that. */
+/** Returns true to make Node emit `upgrade` for the request. In that case it must also add an `upgrade` listener. */
 type Claim = (request: IncomingMessage) => boolean;
 
 /**
@@ -41,7 +41,7 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
     request.headers.upgrade?.toLowerCase() === "websocket";
   const stopClaiming = claimUpgrades(server, (request) => {
     if (!isClientUpgrade(request)) return false;
-    // Node emits the upgrade before it reads another request.
+    // A one-time listener is enough, because Node emits this upgrade before it reads another request.
     server.once("upgrade", onUpgrade);
     return true;
   });
@@ -49,7 +49,8 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
   const before = server.emit;
   const emit = (event: string, ...args: unknown[]): boolean => {
     const request = args[0] as IncomingMessage;
-    // Without this header, Node does not treat the request as an upgrade, regardless of the patch.
+    // Warn if a WebSocket request arrives as an ordinary request, because the patch has then failed. Without the header
+    // `Connection: upgrade`, Node never treats a request as an upgrade, so that case causes no warning.
     if (
       event === "request" &&
       !hasWarned &&
@@ -92,8 +93,9 @@ function claimUpgrades(server: Server, claim: Claim): () => void {
 }
 
 /**
- * For the versions of Node without `shouldUpgradeCallback`. They decide in `onIncoming` of the connection's parser, by
- * the number of listeners. Connections that are already open can be ignored: a browser opens a new one for a WebSocket.
+ * Implements `claimUpgrades` for versions of Node without `shouldUpgradeCallback`. Those versions decide in
+ * `onIncoming` of the connection's parser, based on the number of `upgrade` listeners. Connections that are already
+ * open can be ignored, because a browser opens a new connection for a WebSocket.
  */
 function claimInParsers(server: Server, claim: Claim): () => void {
   const onConnection = (socket: Duplex): void => {

@@ -1,13 +1,15 @@
 /**
- * Runs code on the main thread while that thread is blocked. Only the inspector can do that, and it takes source text.
- * It opens no port. The thread of the watchdog is the caller.
+ * Lets the watchdog's worker thread run code on the main thread while the main thread is blocked. Only the inspector
+ * can do that, and it takes the code as source text. No inspector port is opened.
  */
 import { Session } from "node:inspector";
 import { isMainThread } from "node:worker_threads";
 import { warnNoEffect } from "./no-effect.js";
 import { EFFECT_STORAGE } from "./process-guard.js";
 
-/** Makes the main thread call `blame` for the effect that it is running, if there is one. */
+/**
+ * Makes the main thread record the effect that it is running, if any, as the cause of the block (by calling `blame`).
+ */
 export function blameRunningEffect(): void {
   evaluate(`{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`);
 }
@@ -24,7 +26,10 @@ function evaluate(expression: string): void {
   session.disconnect();
 }
 
-/** Call it on the thread that is watched. Warns and returns false if the functions above cannot reach that thread. */
+/**
+ * Checks that the watchdog can interrupt this thread, and must be called on the watched thread. Warns and returns false
+ * if `blameRunningEffect` and `exitMainThread` cannot reach it.
+ */
 export function checkInterrupts(): boolean {
   let works = false;
   try {

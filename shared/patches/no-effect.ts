@@ -1,9 +1,13 @@
 /**
  * This folder holds all code that changes the application's process, or relies on private parts of Node. Each patch
- * checks that it works, and has a section in docs/reference/patches.md. A process that only calls `connect` gets none.
+ * checks that it works, and has a section in docs/reference/patches.md. No patch is applied in a process that only
+ * calls `connect`.
  */
 
-/** Emits a process warning instead of logging, because the cause is Node, its flags or another library. */
+/**
+ * Warns that a patch does not work in this process. It emits a process warning instead of logging, because the cause is
+ * Node, its flags or another library.
+ */
 export function warnNoEffect(patch: string, consequence: string): void {
   const text = `${patch} has no effect in this process: ${consequence}. See docs/reference/patches.md of drumline`;
   process.emitWarning(text, "DrumlineWarning");

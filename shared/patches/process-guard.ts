@@ -15,10 +15,13 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { warnNoEffect } from "./no-effect.js";
 
-/** Name of the symbol under which `process` has the storage. */
+/** Name of the registered symbol under which `process` keeps the AsyncLocalStorage of effects. */
 export const EFFECT_STORAGE = "drumline.effects";
 
-/** `Scope` is an attempt of an effect. The thread of the watchdog calls `blame`. */
+/**
+ * The AsyncLocalStorage store of a running effect. `Scope` represents one attempt of the effect. The watchdog's thread
+ * calls `blame` if the attempt blocks the event loop.
+ */
 export interface Store<Scope> {
   readonly scope: Scope & { mark(): void };
   readonly scopes: { blame(scope: Scope): void; onStray(scope: Scope, error: unknown, origin: string): void };
@@ -28,11 +31,11 @@ export type Storage<Scope> = AsyncLocalStorage<Store<Scope> | undefined>;
 type Callable = (...args: never[]) => unknown;
 
 /**
- * A wrapper stores itself under this key. A flag would not do, because a library may copy a function's properties to
- * its own wrapper.
+ * Marks our wrappers: each stores a reference to itself under this key. A boolean flag would not work, because a
+ * library may copy a function's properties to its own wrapper.
  */
 const WRAPPER = Symbol.for("drumline.wrapper");
-/** Before version 24, Node has left the context of a microtask when it reports its exception. */
+/** True before Node 24, where an exception from a microtask is reported outside the microtask's async context. */
 const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
 
 export function storageOfProcess<Scope>(): Storage<Scope> {
@@ -41,13 +44,16 @@ export function storageOfProcess<Scope>(): Storage<Scope> {
   return Reflect.get(process, key);
 }
 
-/** Call it before each attempt: `Object.defineProperty` and fake timers may have removed a wrapper. */
+/**
+ * Installs the wrappers of `process.emit` and `queueMicrotask` if they are missing. Call it before each attempt of an
+ * effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
+ */
 export function guardProcess<Scope>(storage: Storage<Scope>): void {
   if (!guardsEmit()) guardEmit(storage);
   if (!guardsMicrotasks()) guardMicrotasks(storage);
 }
 
-/** Call it after `guardProcess`. Warns if errors can pass the wrappers. */
+/** Warns if unhandled errors of effects can bypass the wrappers. Call it after `guardProcess`. */
 export function checkProcessGuard(): void {
   const consequence = "an error that an effect leaves unhandled is treated as an error of the application";
   // With a capture callback, which `node:domain` and the REPL set, Node emits no `uncaughtException`.
@@ -71,7 +77,7 @@ function guardEmit<Scope>(storage: Storage<Scope>): void {
     enumerable: true,
     get: asWrapper(() => current),
     set(this: object, emit: Callable) {
-      // Test runners make objects that inherit from the process.
+      // Test runners create objects that inherit from `process`. An assignment to such an object must affect only it.
       if (this === process) current = guardedEmit(storage, emit);
       else Object.defineProperty(this, "emit", { value: emit, writable: true, configurable: true, enumerable: true });
     },
