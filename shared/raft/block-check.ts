@@ -1,6 +1,6 @@
 /**
- * Constants of the block layout (described in block.ts), and the check of blocks from peers and disks. It visits every
- * entry once, so that later readers need no bounds checks.
+ * Constants of the block layout (described in block.ts), and the validation of blocks that come from peers or from
+ * disk. The validation visits every entry once, so that later readers need no bounds checks.
  */
 import { getU64, MalformedError } from "../codec/bytes.js";
 
@@ -9,7 +9,7 @@ export const BLOCK_VERSION = 1;
 /** Version of a block with compressed entries. */
 export const BLOCK_VERSION_COMPRESSED = 2;
 export const VERSION_OFFSET = 8;
-/** In a compressed block: length of the uncompressed block. */
+/** Offset of the header field in which a compressed block stores its uncompressed length. */
 export const PLAIN_LENGTH_OFFSET = 52;
 /** Maximum size of a block, for builders and decoders. */
 export const BLOCK_BYTES_MAX = 8 * 1024 * 1024;
@@ -21,8 +21,8 @@ export const FLAG_ENTRY_KEY = 1;
 export const FLAG_ENTRY_SESSION = 2;
 
 /**
- * Kinds of log entries: empty entries of leaders and barriers, commands, membership changes, and the metadata that a
- * witness stores instead of a command.
+ * Kinds of log entries. `Noop` is the empty entry of a new leader or a barrier, `Application` is a command,
+ * `ConfigChange` is a membership change, and `Metadata` is the placeholder that a witness stores instead of a command.
  */
 export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
@@ -85,7 +85,9 @@ function checkEmpty(view: DataView, at: number, ordinal: number): void {
   if (!isEmpty) throw new MalformedError(`metadata entry ${ordinal} is not empty`);
 }
 
-/** Decodes explicit keys and sessions once, because later readers must not throw. */
+/**
+ * Validates an entry's explicit request key and session by decoding them once, because later readers must not throw.
+ */
 function checkExplicit(view: DataView, at: number, ordinal: number): void {
   const flags = view.getUint8(at + 5);
   if (flags > (FLAG_ENTRY_KEY | FLAG_ENTRY_SESSION))

@@ -1,6 +1,7 @@
 /**
- * The block: the entries of one append, encoded once and passed unchanged from the leader's memory through the network
- * into every log and state machine. Little-endian; docs/internals/formats.md has the types of entries.
+ * A block contains the log entries of one append. It is encoded once, and passed unchanged from the leader's memory
+ * through the network into every log and state machine. Each entry has a request key, which identifies the proposal
+ * that it came from. Integers are little-endian; docs/internals/formats.md describes the types of entries.
  *
  *   0 u32 crc of bytes [4, length)   4 u32 length      8 u8 version  9 u8 flags  10 u16 zero   12 u32 count
  *  16 u64 shardId   24 u64 first index   32 u64 term   40 u64 origin replicaId
@@ -45,8 +46,8 @@ const NO_COMMAND = new Uint8Array(0);
 const SHORT_COPY = 32;
 
 /**
- * Client session of a command: client id, series of the command, and highest series whose result the client has
- * received.
+ * The client session of a command. `seriesId` is the command's sequence number in the session, and `respondedTo` is the
+ * highest sequence number whose result the client has received.
  */
 export interface EntrySession {
   /** 8 random bytes as 16 hexadecimal digits. */
@@ -67,23 +68,29 @@ export interface Entry {
 
 /** Encoded entries without index and term. */
 export interface BlockBody {
-  /** Header (index, term, shard and crc are zero) and entries. `sealBlock` takes these bytes over. */
+  /**
+   * The header, in which index, term, shard and crc are still zero, and the entries. `sealBlock` takes ownership of
+   * these bytes, and fills in those fields.
+   */
   readonly bytes: Uint8Array;
   readonly count: number;
   readonly hasConfigChange: boolean;
-  /** Key of the first entry. */
+  /** The request key of the first entry, which identifies the proposal that it came from. */
   readonly firstKey: RequestKey;
 }
 
-/** A sealed block, possibly clipped. Immutable. */
+/**
+ * An immutable block of encoded entries with their indexes and term. It may be clipped, which means that only the
+ * entries from `first` to `last` count.
+ */
 export class EntryBlock {
   readonly bytes: Uint8Array;
   readonly term: Term;
   readonly hasConfigChange: boolean;
-  /** Range of all entries in the bytes. */
+  /** The first index and the number of all entries in `bytes`, regardless of clipping. */
   readonly baseIndex: Index;
   readonly baseCount: number;
-  /** Range after clipping. */
+  /** The indexes of the first and last entry that remain after clipping. */
   readonly first: Index;
   readonly last: Index;
 
@@ -108,7 +115,10 @@ export class EntryBlock {
     return this.last - this.first + 1;
   }
 
-  /** True in the form that witnesses store: only config changes are complete. See `metadataBody`. */
+  /**
+   * True if the block has the form that witnesses store, in which only config changes keep their content. See
+   * `metadataBody`.
+   */
   get isMetadata(): boolean {
     return ((this.bytes[FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0;
   }
@@ -118,7 +128,9 @@ export class EntryBlock {
     return this.bytes[VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
   }
 
-  /** Clips the block to [first, last]. At least one entry must remain. */
+  /**
+   * Returns a block with the same bytes, restricted to the entries in [first, last]. At least one entry must remain.
+   */
   clip(first: Index, last: Index): EntryBlock {
     const lo = Math.max(first, this.first);
     const hi = Math.min(last, this.last);
@@ -181,7 +193,7 @@ export class BlockBuilder {
     if (type === EntryType.ConfigChange) this.#hasConfigChange = true;
   }
 
-  /** Returns the body in bytes of its own, and empties the builder. */
+  /** Returns a body with a copy of the encoded entries, and resets the builder. */
   finish(): BlockBody {
     assert(this.#count > 0, "a block has at least one entry");
     const view = this.#view;
@@ -222,9 +234,9 @@ export function singleBody(type: EntryType, key: RequestKey, cmd: Uint8Array, se
 }
 
 /**
- * Returns what a witness stores for all entries of `block`, whether clipped or not: complete config changes with their
- * keys, and Metadata without command, key and session for all others. Seal the result at `block.baseIndex` with the
- * block's term.
+ * Returns the form of `block` that a witness stores. It covers all entries of the block, ignoring any clipping. Config
+ * changes keep their content and request key, and every other entry becomes an empty Metadata entry. The caller must
+ * seal the result at `block.baseIndex` with the block's term.
  */
 export function metadataBody(block: EntryBlock): BlockBody {
   const builder = new BlockBuilder();
@@ -253,7 +265,10 @@ export function metadataBody(block: EntryBlock): BlockBody {
   return body;
 }
 
-/** Writes index, term and checksum into a body. The block takes over the body's bytes. */
+/**
+ * Turns a body into a block by writing the shard id, index, term and checksum into its header. The block takes
+ * ownership of the body's bytes.
+ */
 export function sealBlock(
   body: BlockBody,
   at: { readonly shardId: ShardId; readonly firstIndex: Index; readonly term: Term },
@@ -286,7 +301,7 @@ export function openBlock(bytes: Uint8Array, shardId: ShardId, crc: Crc32 = crc3
   return new EntryBlock(bytes, term, header.hasConfigChange, base, clip);
 }
 
-/** Verifies a forwarded body. Throws MalformedError. */
+/** Validates a body of proposals that another replica has forwarded. Throws MalformedError. */
 export function openBody(bytes: Uint8Array): BlockBody {
   const header = checkHeader(bytes);
   if (header.isMetadata) throw new MalformedError("metadata cannot be proposed");
@@ -295,7 +310,10 @@ export function openBody(bytes: Uint8Array): BlockBody {
   return { bytes, count: header.count, hasConfigChange: header.hasConfigChange, firstKey };
 }
 
-/** Decodes the origin fields once, because EntryCursor must not throw when it derives the keys from them. */
+/**
+ * Validates the header's origin replica id and base sequence by decoding them once, because EntryCursor must not throw
+ * when it derives the entries' request keys from them.
+ */
 function checkOrigin(bytes: Uint8Array): void {
   u64At(bytes, 40);
   u64At(bytes, 56);
@@ -311,7 +329,10 @@ export class EntryCursor {
   /** Buffer and offset of the block's bytes, kept because their getters are too slow to call for each entry. */
   readonly #buffer: ArrayBufferLike;
   readonly #offset: number;
-  /** Key of the first entry. The keys of the others are derived from it, unless they have their own. */
+  /**
+   * The request key of the first entry. The keys of later entries are derived from it, unless they are stored
+   * explicitly.
+   */
   readonly #origin: RequestKey;
   #index: Index;
   #at = BLOCK_HEADER_BYTES;
@@ -362,7 +383,7 @@ export class EntryCursor {
     entry.type = view.getUint8(start + 4) as EntryType;
     entry.key = key;
     entry.session = session;
-    // Takes half the time of `subarray`.
+    // Creating the view directly takes half the time of `subarray`.
     entry.cmd = new Uint8Array(this.#buffer, this.#offset + at, length);
     this.#at = at + length;
     return entry;
@@ -370,10 +391,10 @@ export class EntryCursor {
 }
 
 /**
- * Returns a constructor of plain objects, as state machines get them. The caller sets all fields. A literal with
- * fields is not used, because V8 may decide to allocate all objects of that literal in the old generation, which nearly
- * doubles the memory of a busy host. An empty literal has inline space for only four fields, whereas V8 learns how many
- * fields a constructor's objects need.
+ * Returns a constructor for empty plain objects, which is the form in which state machines get their entries. The
+ * caller sets all fields. An object literal with fields is not used, because V8 may decide to allocate all objects of
+ * that literal in the old generation, which nearly doubles the memory of a busy host. An empty literal is not used
+ * either: it has inline space for only four fields, whereas V8 learns how many fields a constructor's objects need.
  */
 function blankOf<T>(): new () => { -readonly [Field in keyof T]: T[Field] } {
   function Blank(): void {}
@@ -390,7 +411,7 @@ export function* entriesOf(block: EntryBlock): Generator<Entry> {
   for (let entry = cursor.next(); entry !== undefined; entry = cursor.next()) yield entry;
 }
 
-/** Sequence in the key of the block's first entry: the request with which the block began when it was encoded. */
+/** Returns the sequence number in the request key of the block's first entry, ignoring any clipping. */
 export function originSequence({ bytes }: EntryBlock): number {
   return u64At(bytes, 56);
 }
@@ -402,7 +423,10 @@ function setHex8(view: DataView, at: number, hex: string): void {
 
 const HEX_OF_BYTE = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
-/** Uses a table, because `toString(16)` of a large number takes longer than decoding the rest of the entry. */
+/**
+ * Reads eight bytes as hexadecimal digits. It uses a table, because `toString(16)` of a large number takes longer than
+ * decoding the rest of the entry.
+ */
 function getHex8(view: DataView, at: number): string {
   let hex = "";
   for (let i = at; i < at + 8; i++) hex += HEX_OF_BYTE[view.getUint8(i)];

@@ -19,7 +19,7 @@ import {
 } from "./block-check.js";
 
 export type Compress = (bytes: Uint8Array) => Uint8Array;
-/** Throws MalformedError if the input is invalid, or would be longer than `bytesMax`. */
+/** Decompresses bytes. Throws MalformedError if the input is invalid, or if the output would exceed `bytesMax`. */
 export type Uncompress = (bytes: Uint8Array, bytesMax: number) => Uint8Array;
 
 /**

@@ -1,9 +1,9 @@
 /**
  * All messages between replicas. The Raft core gets no other input from peers.
  *
- * `term` is the sender's term when the message was created, except in PreVote, where it is the term of the possible
- * campaign. Forwarded requests (Propose, ReadIndex) have the term of the leader that they are sent to. A leader of
- * another term drops them, so that a late duplicate is never appended twice.
+ * `term` is the sender's term when the message was created, except in PreVote, where it is the term in which the sender
+ * would campaign. Forwarded requests (Propose, ReadIndex) have the term of the leader that they are sent to. A leader
+ * of another term drops them, so that a late duplicate is never appended twice.
  */
 
 import type { Index, ReplicaId, RequestKey, ShardId, Term } from "../types/ids.js";
@@ -55,7 +55,9 @@ interface Header<T extends MessageType | HostMessageType> {
   readonly from: ReplicaId;
   readonly to: ReplicaId;
   readonly term: Term;
-  /** Lineage of the sender's membership. If it is lower than the receiver's, the answer is Superseded. */
+  /**
+   * Lineage of the sender's membership. If it is lower than the receiver's lineage, the receiver answers Superseded.
+   */
   readonly lineage: number;
 }
 
@@ -64,22 +66,24 @@ export interface PreVoteMessage extends Header<typeof MessageType.PreVote> {
   readonly lastIndex: Index;
   readonly lastTerm: Term;
 }
-/** If granted, `term` is the term of the request; if refused, the receiver's own. */
+/** The answer to PreVote. If granted, `term` is the term of the request. If refused, it is the responder's own term. */
 export interface PreVoteRespMessage extends Header<typeof MessageType.PreVoteResp> {
   readonly granted: boolean;
 }
 export interface VoteMessage extends Header<typeof MessageType.Vote> {
   readonly lastIndex: Index;
   readonly lastTerm: Term;
-  /** The leader has requested this campaign (TimeoutNow), so voters ignore that they have a leader. */
+  /**
+   * True if the leader requested this election (TimeoutNow). Voters then vote even though they have a current leader.
+   */
   readonly transfer: boolean;
 }
 export interface VoteRespMessage extends Header<typeof MessageType.VoteResp> {
   readonly granted: boolean;
 }
 /**
- * Entries after (prevIndex, prevTerm). Blocks are contiguous, and their clipped ranges begin exactly at prevIndex + 1.
- * Only the unclipped bytes of the first block may begin earlier.
+ * AppendEntries: carries the entries after (prevIndex, prevTerm). The blocks are contiguous, and after clipping (see
+ * block.ts) they begin exactly at prevIndex + 1. Only the first block's bytes may contain earlier entries.
  */
 export interface ReplicateMessage extends Header<typeof MessageType.Replicate> {
   readonly prevIndex: Index;
@@ -92,15 +96,16 @@ export interface ReplicateRespMessage extends Header<typeof MessageType.Replicat
   readonly index: Index;
   readonly rejected: boolean;
   /**
-   * If rejected: the highest index at which the logs might agree, and this replica's term there. If accepted: the index
-   * of the snapshot that a non-voting member is still restoring, otherwise 0. Versions before 0.3 send 0 and ignore it.
+   * If rejected: the highest index at which the logs might agree, with this replica's term at that index in `hintTerm`.
+   * If accepted: the index of the snapshot that a non-voting member is still restoring, and otherwise 0. In the
+   * accepted case, versions before 0.3 send 0 and ignore the field.
    */
   readonly hintIndex: Index;
   readonly hintTerm: Term;
 }
 /**
- * `commit` never exceeds the receiver's match index. With `round` > 0 the response confirms a ReadIndex round, whose
- * number is unique in the term.
+ * The leader's heartbeat. `commit` never exceeds the receiver's match index. If `round` is above 0, the response
+ * confirms the leadership for the batch of ReadIndex requests with that number, which is unique within the term.
  */
 export interface HeartbeatMessage extends Header<typeof MessageType.Heartbeat> {
   readonly commit: Index;
@@ -109,14 +114,20 @@ export interface HeartbeatMessage extends Header<typeof MessageType.Heartbeat> {
 export interface HeartbeatRespMessage extends Header<typeof MessageType.HeartbeatResp> {
   readonly round: number;
 }
-/** Sent on the snapshot lane. It reaches the receiver's core only after all files are synced and renamed. */
+/**
+ * Installs a snapshot. It travels over the snapshot connection, separately from other messages, and reaches the
+ * receiver's Raft core only after all snapshot files are synced and renamed.
+ */
 export interface InstallSnapshotMessage extends Header<typeof MessageType.InstallSnapshot> {
   readonly snapshot: SnapshotMeta;
 }
 export interface ReadIndexMessage extends Header<typeof MessageType.ReadIndex> {
   readonly key: RequestKey;
 }
-/** `index` 0 means refused, because there is no leader here or it has committed nothing in its term yet: retry. */
+/**
+ * The answer to ReadIndex. An `index` of 0 means that the request was refused and must be retried, because the
+ * responder is not the leader, or has not committed an entry in its term yet.
+ */
 export interface ReadIndexRespMessage extends Header<typeof MessageType.ReadIndexResp> {
   readonly key: RequestKey;
   readonly index: Index;
@@ -125,15 +136,19 @@ export interface ProposeMessage extends Header<typeof MessageType.Propose> {
   readonly body: BlockBody;
 }
 /**
- * The leader has not appended the proposals [firstSequence, firstSequence + count) of (to, incarnation). Version
- * 0.1.0 sends it while it opens a connection. Later versions only read it, and send ProposeRefused.
+ * Tells a follower that the leader has not appended its forwarded proposals with the sequence numbers [firstSequence,
+ * firstSequence + count) from the given `incarnation`. Version 0.1.0 sends this message while it opens a connection.
+ * Later versions only read it, and send ProposeRefused instead.
  */
 export interface ProposeDroppedMessage extends Header<typeof MessageType.ProposeDropped> {
   readonly incarnation: number;
   readonly firstSequence: number;
   readonly count: number;
 }
-/** Why a leader did not append a forwarded proposal. Sent as the position in this list, so only append to it. */
+/**
+ * Why a leader did not append a forwarded proposal. A reason is encoded as its position in this list, so new reasons
+ * must be added at the end.
+ */
 export const REFUSAL_REASONS = [
   "busy",
   "configChangePending",
@@ -143,7 +158,9 @@ export const REFUSAL_REASONS = [
   "unsafe",
 ] as const;
 export type RefusalReason = (typeof REFUSAL_REASONS)[number];
-/** Refuses proposals like ProposeDropped, with the reason. */
+/**
+ * Tells a follower that the leader has not appended its forwarded proposals. Like ProposeDropped, but with a reason.
+ */
 export interface ProposeRefusedMessage extends Header<typeof MessageType.ProposeRefused> {
   readonly incarnation: number;
   readonly firstSequence: number;
@@ -155,13 +172,16 @@ export interface MemoryReportMessage extends Header<typeof MessageType.MemoryRep
   readonly bytes: number;
 }
 /**
- * Asks the receiver to promise not to vote for another candidate for one election timeout. `round` is unique in the
- * term.
+ * Asks the receiver for a leader lease: a promise not to vote for another candidate for one election timeout. `round`
+ * numbers the request, and is unique within the term.
  */
 export interface LeaseAskMessage extends Header<typeof MessageType.LeaseAsk> {
   readonly round: number;
 }
-/** The promise lasts `promiseMs` from receipt of the request, on the sender's clock. */
+/**
+ * Grants a lease. The sender will not vote for another candidate for `promiseMs`, measured on its own clock from when
+ * it received the request.
+ */
 export interface LeaseGrantMessage extends Header<typeof MessageType.LeaseGrant> {
   readonly round: number;
   readonly promiseMs: number;
@@ -172,13 +192,16 @@ export interface RemovedNoticeMessage extends Header<typeof MessageType.RemovedN
 /** The receiver's membership has a lower lineage than the sender's (`lineage`): it must fence itself. */
 export interface SupersededMessage extends Header<typeof MessageType.Superseded> {}
 
-/** The leader becomes quiescent. Its whole log, which ends at `index`, is committed. */
+/**
+ * The leader quiesces the idle shard, and stops sending heartbeats. Its whole log, which ends at `index`, is committed.
+ */
 export interface QuiesceMessage extends Header<typeof MessageType.Quiesce> {
   readonly index: Index;
 }
 
 /**
- * Sent with a refused vote: the end of the sender's log, which is ahead of the candidate's. Only for diagnosis.
+ * Sent along with a refused vote if the sender's log is ahead of the candidate's. It gives the end of the sender's log,
+ * and is used only for diagnosis.
  */
 export interface LogAheadMessage extends Header<typeof MessageType.LogAhead> {
   readonly lastIndex: Index;
@@ -186,8 +209,8 @@ export interface LogAheadMessage extends Header<typeof MessageType.LogAhead> {
 }
 
 /**
- * The entry at `index` is committed and has term `entryTerm`. Valid whatever the term of the message. A receiver that
- * knows a higher commit index answers with it.
+ * Announces that the entry at `index` is committed and has the term `entryTerm`. This holds whatever the term of the
+ * message is. A receiver that knows a higher commit index answers with that index.
  */
 export interface CommitNewsMessage extends Header<typeof MessageType.CommitNews> {
   readonly index: Index;
@@ -220,20 +243,29 @@ export type Message =
   | CommitNewsMessage;
 
 /**
- * Asks another member whether it knows this replica on a different data directory than that of this connection. A
- * replica sends it to all other members at each start, until they answer.
+ * Asks another member whether it has seen the sending replica with a different data directory than the one that the
+ * sender uses now. If so, the replica's earlier votes and acknowledgements are lost. At each start, a replica sends
+ * this query to all other members until they answer.
  */
 export interface RecallMessage extends Header<typeof HostMessageType.IdentityQuery> {
   /** Identifies this start of the replica, so that answers to an earlier start are ignored. Below 2^48. */
   readonly nonce: number;
 }
-/** Sent as the position in this list, so only append to it. */
+/**
+ * The possible answers to an IdentityQuery. An answer is encoded as its position in this list, so new answers must be
+ * added at the end.
+ */
 export const RECALL_VERDICTS = [
-  /** Not known on another directory, and this member has neither voted nor acknowledged anything. */
+  /**
+   * The responder has not seen the replica with another data directory, and has itself neither voted nor acknowledged
+   * anything.
+   */
   "unknown",
-  /** Not known on another directory, but this member has already taken part in the shard. */
+  /**
+   * The responder has not seen the replica with another data directory, but has itself already taken part in the shard.
+   */
   "unknownButActive",
-  /** Known on another directory: the votes and acknowledgements given there are lost. */
+  /** The responder has seen the replica with another data directory, whose votes and acknowledgements are lost. */
   "known",
   /** The replica was removed from the shard. */
   "removed",
@@ -241,8 +273,8 @@ export const RECALL_VERDICTS = [
 export type RecallVerdict = (typeof RECALL_VERDICTS)[number];
 export interface RecallRespMessage extends Header<typeof HostMessageType.RecallResp> {
   /**
-   * Nonce of the IdentityQuery. 0 without a request: a message was refused, because its sender is known on another
-   * directory.
+   * The nonce of the IdentityQuery. It is 0 if there was no query, and the responder has instead refused a message
+   * because it has seen its sender with another data directory.
    */
   readonly nonce: number;
   readonly verdict: RecallVerdict;
@@ -262,7 +294,9 @@ export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyRes
 }
 
 export type HostMessage = RecallMessage | RecallRespMessage | ApplyQueryMessage | ApplyRespMessage;
-/** All messages on the message lane of a connection. */
+/**
+ * All messages that hosts send about replicas on the connection for Raft messages, as opposed to snapshot transfers.
+ */
 export type WireMessage = Message | HostMessage;
 
 /** Position, membership and file of a snapshot. */
@@ -290,10 +324,10 @@ export function witnessSnapshot(meta: SnapshotMeta): SnapshotMeta {
   return { ...meta, sizeBytes: 0, directory: "" };
 }
 
-/** The durable Raft state of a replica. Every WAL record that appends entries includes it. */
+/** The durable Raft state of a replica. Every write-ahead log record that appends entries includes this state. */
 export interface HardState {
   readonly term: Term;
-  /** 0 if the replica has not voted in this term. */
+  /** The replica that got this replica's vote in this term, or 0 if it has not voted. */
   readonly vote: ReplicaId;
   readonly commit: Index;
 }

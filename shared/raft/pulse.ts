@@ -1,11 +1,12 @@
 /**
- * Messages between hosts about quiescent shards. Instead of a heartbeat per shard, a host sends each other host one
- * pulse: a digest of the quiescent shards that it leads and that have a member there. A receiver whose digest differs
- * answers with its rows (`held`), and the sender replies with the outdated ones (`stale`).
+ * Messages between hosts about quiescent shards, which are idle and send no heartbeats. Instead, a host sends each
+ * other host one message, a pulse. The pulse is a digest of the quiescent shards that the sender leads and that have a
+ * member on the receiver. If the receiver computes a different digest, it answers with its list of these shards
+ * (`held`), and the sender replies with the outdated items of that list (`stale`).
  */
 import type { ReplicaId, ShardId, Term } from "../types/ids.js";
 
-/** Shards are compared in this many groups, so that a difference concerns only few shards. */
+/** A digest divides the shards into this many groups, so that a mismatch needs only one group's shards to be listed. */
 export const PULSE_GROUPS = 16;
 
 /** A quiescent shard, as known to the leader's host and to the host of one member. */
@@ -16,7 +17,7 @@ export interface RestRow {
   readonly memberId: ReplicaId;
 }
 
-/** Not about quiescent shards: the heap of the sender is full, or has free space again. */
+/** Tells other hosts that the sender's heap is full, or has free space again. It is unrelated to quiescent shards. */
 export interface HeapPulse {
   readonly kind: "heap";
   readonly isFull: boolean;
@@ -26,9 +27,15 @@ export interface HeapPulse {
 
 export type HostPulse =
   | HeapPulse
-  /** Sums of two hashes per group, over the shards that the sender leads and the receiver should have as quiescent. */
+  /**
+   * The digest of the quiescent shards that the sender leads and that have a member on the receiver. `sums` has two
+   * sums of hashes for each group of shards.
+   */
   | { readonly kind: "digest"; readonly sequence: number; readonly count: number; readonly sums: Uint32Array }
-  /** Answer to digest `sequence`: all rows of the sender in the groups that differ (bit n of `groups` = group n). */
+  /**
+   * The answer to the digest with the number `sequence`, if it did not match. `rows` lists the responder's quiescent
+   * shards in the groups that differ, and bit n of `groups` is set if group n differs.
+   */
   | {
       readonly kind: "held";
       readonly sequence: number;
@@ -36,8 +43,8 @@ export type HostPulse =
       readonly rows: readonly RestRow[];
     }
   /**
-   * Answer to `held`: the rows of shards that the sender does not lead as quiescent. Without rows, it answers a digest
-   * instead. It then means that the sender is alive, but sends no digests to the receiver, because it knows of no
-   * quiescent shard that they share.
+   * The answer to `held`: those of its rows whose shard the sender does not lead as a quiescent shard. If `rows` is
+   * empty, the message answers a digest instead. It then means that the sender is alive, but sends no digests to the
+   * receiver, because it knows of no quiescent shard that the two hosts share.
    */
   | { readonly kind: "stale"; readonly rows: readonly RestRow[] };
