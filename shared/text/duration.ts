@@ -1,6 +1,6 @@
 /**
- * Durations in the form that people write: "5s", "1m30s", "5 min". Separate from the settings' validator, so that
- * commands without settings need not load that.
+ * Parses and formats durations in the form that people write: "5s", "1m30s", "5 min". This file is separate from the
+ * validation of settings, so that CLI commands without settings need not load that code.
  */
 const FORM = /^(?:\d+(?:\.\d+)? ?[a-z]+ ?)+$/;
 const PART = /(\d+(?:\.\d+)?) ?([a-z]+)/g;

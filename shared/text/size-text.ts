@@ -21,7 +21,10 @@ export function copyLeftMs({ sentBytes, totalBytes, bytesPerSecond }: CopyProgre
   return leftBytes <= 0 || bytesPerSecond === 0 ? 0 : Math.ceil(leftBytes / bytesPerSecond) * 1_000;
 }
 
-/** For example "12 MB of 400 MB, about 2 min left". Unknown values are 0. */
+/**
+ * Formats the progress of a snapshot transfer, for example "12 MB of 400 MB, about 2 min left". Pass 0 for a total size
+ * or remaining time that is unknown.
+ */
 export function copyText(sentBytes: number, totalBytes: number, leftMs: number): string {
   const total = totalBytes === 0 ? "" : ` of ${bytesText(totalBytes)}`;
   return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${spanText(leftMs, Math.ceil)} left`}`;

@@ -1,12 +1,13 @@
 /**
- * Describes what an application has thrown: its message, `code` and `status`, and the same of its causes.
+ * Describes a value that an application has thrown: its message, `code` and `status`, and the same for its causes.
  *
- * Invariants: nothing here throws, whatever getters and proxies do, and every result is bounded. Only the properties
- * named here are followed, because the error of an HTTP client may hold the whole request, with its keys.
+ * Invariants: nothing here throws, whatever getters and proxies do, and every result has a limited size. Only the
+ * properties named in this file are followed, because the error of an HTTP client may contain the whole request,
+ * including secret keys.
  */
 import { isError } from "../kinds.js";
 
-/** Errors in one description: the thrown one, its causes, and the members of an AggregateError. */
+/** Maximum number of errors in one description, counting the thrown error, its causes and AggregateError members. */
 export const LINKS_MAX = 8;
 /** Maximum number of members that are shown of one AggregateError, so that its cause also fits. */
 const MEMBERS_MAX = 3;
@@ -14,25 +15,28 @@ const MEMBERS_MAX = 3;
 const DEPTH_MAX = 100;
 const CODE_CHARS_MAX = 60;
 const LOGGED = { lineChars: 1_000, textChars: 10_000, stackChars: 20_000, properties: 20, propertyChars: 200 };
-/** Where clients of databases and of HTTP put the reason when they throw a plain object. */
+/** The properties in which database and HTTP clients put the error message when they throw a plain object. */
 const REASONS = ["message", "reason", "detail", "description", "error_description", "title", "statusText"];
 const UNREADABLE = "a value that cannot be converted to a string";
 
-/** One error of a description. Only its message is ever shortened. */
+/**
+ * One error in a chain of causes, with the text that goes before and after its message. Only the message is shortened.
+ */
 interface Link {
   readonly before: string;
   readonly message: string;
   readonly after: string;
 }
 
-/** Shortens a text, and marks the cut. */
+/** Truncates a string to `charsMax` characters, and marks the truncation with "…". */
 export function cut(text: string, charsMax: number): string {
   return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 
 /**
- * One line, such as "TypeError: fetch failed; caused by Error: connect ECONNREFUSED (code ECONNREFUSED)". The longest
- * messages are shortened first, so that a long one hides no cause.
+ * Describes a thrown value and its causes in one line, such as "TypeError: fetch failed; caused by Error: connect
+ * ECONNREFUSED (code ECONNREFUSED)". To fit `charsMax`, the longest messages are shortened first, so that a long
+ * message does not push out a cause.
  */
 export function describeThrown(thrown: unknown, charsMax: number): string {
   const links: Link[] = [];
@@ -59,7 +63,10 @@ export function logFieldsOf(thrown: unknown): { readonly err: Error; readonly te
   return { err: loggableError(thrown), text: describeThrown(thrown, LOGGED.lineChars) };
 }
 
-/** A copy that a logger can serialize: with stack, causes and short primitive properties, and no other objects. */
+/**
+ * Returns a copy of the thrown value that a logger can safely serialize. The copy has the stack, the causes and short
+ * primitive properties, but refers to no other objects.
+ */
 function loggableError(thrown: unknown, seen = new Set<unknown>()): Error {
   seen.add(thrown);
   const message = isErrorSafely(thrown) ? read(thrown, "message") : undefined;
@@ -100,7 +107,7 @@ function addLinks(links: Link[], thrown: unknown, before: string, seen: Set<unkn
   let cause = causeOf(thrown);
   if (cause === undefined || seen.has(cause) || links.length >= LINKS_MAX) return;
   let skipped = 0;
-  // Reserve the last link for the root cause.
+  // The description has space for only one more error, so skip ahead to the root cause.
   while (links.length === LINKS_MAX - 1 && skipped < DEPTH_MAX) {
     const next = causeOf(cause);
     if (next === undefined || seen.add(cause).has(next)) break;
@@ -115,7 +122,8 @@ function messageOf(thrown: unknown): string {
   if (!isObject(thrown)) return own ?? UNREADABLE;
   if (own !== undefined && !own.includes("[object ") && typeof thrown !== "function") return own;
   const [name, message] = [read(thrown, "name"), read(thrown, "message")];
-  // An error that was made from an object, or whose `message` is one.
+  // The string contains "[object ...]", because the error's message was made from an object or is an object. If the
+  // message is a string, there is nothing better to show.
   if (isErrorSafely(thrown) && own !== undefined && typeof message === "string") return own;
   const reason = [thrown, message]
     .flatMap((holder) => REASONS.map((key) => read(holder, key)))
@@ -142,7 +150,8 @@ function codesOf(thrown: unknown): (readonly [string, string | number])[] {
 }
 
 /**
- * Returns the cause. Applications often throw the body of an HTTP error unchanged, which has its reason under `error`.
+ * Returns the cause of a thrown value. For a value that is not an Error, the property `error` also counts: applications
+ * often throw the body of an HTTP error response unchanged, and such bodies keep the reason there.
  */
 function causeOf(thrown: unknown): unknown {
   return read(thrown, "cause") ?? (isErrorSafely(thrown) ? undefined : read(thrown, "error")) ?? undefined;
