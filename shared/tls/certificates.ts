@@ -1,6 +1,6 @@
 /**
- * Loads the certificate of this process, and reloads it when its files change. New connections use the renewed one.
- * Warns before it expires.
+ * Loads the certificate of this process, and reloads it when its files change. New connections use the renewed
+ * certificate. A warning is logged before the certificate expires.
  */
 import { type CertificateUse, type ClientCertificateFiles, doubtsOf, type Material, materialOf } from "./material.js";
 import { type WatchEnv, Watched } from "./watched.js";

@@ -12,9 +12,9 @@ export class ExpiryWatch {
   readonly #certificates: Certificates;
   readonly close: () => void;
 
-  /** Throws DL_ERR_INVALID_CONFIG. */
+  /** Starts watching the certificate files. Throws DL_ERR_INVALID_CONFIG if they cannot be used. */
   constructor(files: CertificateFiles, env: WatchEnv & Pick<Env, "metrics">) {
-    // The transport has the same files, and logs their problems.
+    // The Raft transport watches the same files and logs their problems, so this instance does not log.
     this.#certificates = openCertificates(files, "host", { ...env, logger: silentLogger });
     const publish = (): void => {
       const { expiresAtMs, caExpiresAtMs } = this.current;

@@ -5,7 +5,7 @@
  */
 import type { PeerCertificate } from "node:tls";
 
-/** Roles of callers. Each of the first four includes the ones before it. */
+/** Roles of callers. Each of the first four roles includes the permissions of the roles before it. */
 export const ROLES = ["read", "data", "operate", "admin", "web"] as const;
 /**
  * read: see the state of the system, but no data of shards. data: read and write shards. operate: make changes that can
@@ -17,7 +17,7 @@ export type Role = (typeof ROLES)[number];
 export interface Caller {
   readonly name: string;
   readonly role: Role;
-  /** True for a host or master of the deployment. It may forward calls of others. */
+  /** True for a host or master of the deployment, which may forward calls on behalf of other callers. */
   readonly isHost: boolean;
 }
 
@@ -27,14 +27,14 @@ export const HOST_PURPOSES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const
 /** Prefix of organizational units that name a role, as in drumline-read. */
 const UNIT_PREFIX = "drumline-";
 
-/** Role of client certificates that name none. */
+/** The role of a client certificate that does not name a role. */
 const ROLE_OF_CLIENTS: Role = "data";
 
 export function isRole(text: string): text is Role {
   return ROLES.some((role) => role === text);
 }
 
-/** True if `role` includes `needed`. */
+/** True if `role` includes the permissions of the role `needed`. */
 export function covers(role: Role, needed: Role): boolean {
   if (needed === "web") return role === "web" || role === "admin";
   return ROLES.indexOf(role === "web" ? "data" : role) >= ROLES.indexOf(needed);
@@ -61,6 +61,6 @@ export function callerOf(certificate: Shown): Caller | undefined {
     .map((unit) => unit?.slice(UNIT_PREFIX.length) ?? "");
   if (named.length === 0) return { name, role: ROLE_OF_CLIENTS, isHost: false };
   const [role, ...more] = named;
-  // With two roles, or an unknown one, the intention is unclear.
+  // Refuse a certificate with two roles or an unknown role, because its intention is unclear.
   return role !== undefined && more.length === 0 && isRole(role) ? { name, role, isHost: false } : undefined;
 }

@@ -40,7 +40,7 @@ export interface PemOptions {
   readonly minVersion: "TLSv1.2";
 }
 
-/** Validated contents, ready for connections. */
+/** The validated contents of the certificate files, ready to be used for connections. */
 export interface Material {
   readonly pem: PemOptions;
   readonly context: SecureContext;
@@ -50,7 +50,10 @@ export interface Material {
   readonly caExpiresAtMs: number;
 }
 
-/** `host`: presented to servers and clients. `client`: only presented to servers. */
+/**
+ * How a certificate is used: a `host` certificate is presented to both servers and clients, and a `client` certificate
+ * only to servers.
+ */
 export type CertificateUse = "host" | "client";
 
 export interface CheckOptions {
@@ -59,11 +62,11 @@ export interface CheckOptions {
   readonly wallClockMs: number;
 }
 
-/** Processes of Drumline use TLS 1.3 with each other. Other clients may use 1.2. */
+/** The lowest accepted TLS version. Drumline's processes use TLS 1.3 with each other, but other clients may use 1.2. */
 const TLS_MIN = "TLSv1.2" as const;
 const CHAIN_MAX = 10;
 
-/** Throws DL_ERR_INVALID_CONFIG. */
+/** Validates the contents of the certificate files, and prepares them for TLS. Throws DL_ERR_INVALID_CONFIG. */
 export function materialOf(contents: Pem, options: CheckOptions): Material {
   const [ca, cert, key] = [contents.caFile?.bytes, contents.certFile?.bytes, contents.keyFile?.bytes];
   const { caFile, certFile = "" } = options.files;
@@ -75,8 +78,8 @@ export function materialOf(contents: Pem, options: CheckOptions): Material {
   const own =
     cert === undefined || key === undefined ? undefined : { chain: certificatesOf("certFile", certFile, cert), key };
   const validTo = own === undefined ? undefined : checkOwn(own, authorities, options).validTo;
-  // OpenSSL silently stops reading if the line end between two certificates is missing. The validation reads both, so
-  // the certificates are formatted again.
+  // Serialize the parsed certificates instead of passing on the file. If the line break between two certificates is
+  // missing, OpenSSL silently stops after the first, although the validation above has read both.
   const checked = own === undefined ? {} : { cert: pemOf(own.chain), key: own.key };
   const pem: PemOptions = { ca: pemOf(authorities), minVersion: TLS_MIN, ...checked };
   try {
@@ -89,8 +92,9 @@ export function materialOf(contents: Pem, options: CheckOptions): Material {
 }
 
 /**
- * Follows the issuers of the first certificate up to the root. A CA that has signed none of them does not count, such
- * as the old CA during a rotation. If a CA was reissued with the same key, the later expiry counts.
+ * Returns the earliest expiry among the issuers of the chain's first certificate, up to the root. A CA that is not
+ * among these issuers does not count, such as the old CA during a rotation. If a CA was reissued with the same key, its
+ * later expiry counts.
  */
 function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly X509Certificate[]): number {
   const endOf = ({ validTo }: X509Certificate): number => Math.max(0, Date.parse(validTo));
@@ -106,7 +110,7 @@ function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly 
   return Math.min(...(issuers.length > 0 ? issuers : chain.slice(0, 1)).map(endOf));
 }
 
-/** True if `after` lacks a CA of `before`. */
+/** True if `after` no longer trusts some CA that `before` trusted. */
 export function trustsLess(after: Pick<Material, "pem">, before: Pick<Material, "pem">): boolean {
   const fingerprints = ({ pem }: Pick<Material, "pem">): readonly string[] =>
     certificatesOf("caFile", "", pem.ca).map(({ fingerprint256 }) => fingerprint256);
@@ -114,7 +118,10 @@ export function trustsLess(after: Pick<Material, "pem">, before: Pick<Material, 
   return fingerprints(before).some((fingerprint) => !kept.has(fingerprint));
 }
 
-/** The CAs above the certificate of a peer, from `getPeerCertificate(true)`, without the root. */
+/**
+ * Returns the intermediate CAs of a peer's certificate, which must come from `getPeerCertificate(true)`. The root is
+ * not included.
+ */
 export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certificate[] {
   const issuers: X509Certificate[] = [];
   let one: DetailedPeerCertificate | undefined = certificate.issuerCertificate;
@@ -146,8 +153,8 @@ export function isTrusted(
 }
 
 /**
- * Why peers or this process would refuse connections, although the files can be used. `name` is the name or address by
- * which peers reach this process.
+ * Returns warnings about certificate files that are valid, but would make peers or this process refuse connections.
+ * `name` is the name or address by which peers reach this process.
  */
 export function doubtsOf({ pem }: Pick<Material, "pem">, name: string | undefined): string[] {
   const authorities = certificatesOf("caFile", "", pem.ca);
@@ -165,7 +172,10 @@ export function doubtsOf({ pem }: Pick<Material, "pem">, name: string | undefine
   return doubts;
 }
 
-/** OpenSSL trusts an intermediate CA only together with its root. */
+/**
+ * True if the CA file has the chain from `last` up to a self-signed root. OpenSSL trusts an intermediate CA only
+ * together with its root.
+ */
 function endsInRoot(last: X509Certificate, authorities: readonly X509Certificate[]): boolean {
   const issuers = [last];
   for (const one of issuers) {
@@ -245,7 +255,7 @@ function checkDates(path: string, { validFrom, validTo }: X509Certificate, wallC
   }
 }
 
-/** Checks the chain, with the intermediate certificates that came with the certificate. */
+/** True if the certificate chains to one of the `authorities`, through the intermediate certificates in `between`. */
 function isSignedBy(
   own: X509Certificate,
   between: readonly X509Certificate[],

@@ -1,7 +1,7 @@
 /**
  * Signs messages with the private key of this process, and verifies the signatures of other processes. As in a TLS
- * connection between hosts, the certificate must be a host's, valid at this moment, and issued by a CA of `caFile`. Its
- * names are not checked: a message has no address to compare them with.
+ * connection between hosts, the certificate must be a host certificate, currently valid, and issued by a CA in
+ * `caFile`. Its host names are not checked, because a message has no address to compare them with.
  */
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from "node:crypto";
 import { errorText } from "../errors.js";
@@ -11,7 +11,7 @@ import { certificatesOf, chainOf, type Material } from "./material.js";
 import type { WatchEnv } from "./watched.js";
 
 export interface Signature {
-  /** DER: the certificate of the signer, then intermediate ones. */
+  /** The signer's certificate, followed by any intermediate certificates, in DER encoding. */
   readonly certificates: readonly Uint8Array[];
   readonly signature: Uint8Array;
 }
@@ -30,7 +30,7 @@ interface Own {
   readonly authorities: readonly X509Certificate[];
 }
 
-/** Bounds the cache: one certificate for each process of the largest deployment. */
+/** Maximum number of cached verified certificates. It allows one for each process of the largest deployment. */
 const TRUSTED_MAX = 16_384;
 /** DER tag of the version field, which certificates of version 1 do not have. */
 const VERSION_TAG = 0xa0;
@@ -52,11 +52,11 @@ export class MessageKeys {
     env.logger.warn({}, `${what}: see docs/operate/security.md`);
   }
 
-  /** Uses renewed files until `unfollow`. */
+  /** Starts watching the certificate files, so that renewed certificates are used. `unfollow` stops that. */
   follow(): void {
     this.#unfollow ??= this.#certificates.follow((material) => {
       this.#own = ownOf(material);
-      // A CA may have been removed.
+      // Verify all certificates again, because a CA may have been removed.
       this.#trusted.clear();
     });
   }
@@ -76,7 +76,8 @@ export class MessageKeys {
     const bytes = Buffer.concat(certificates).toString("latin1");
     const nowMs = this.#env.wallClockMs();
     const known = this.#trusted.get(bytes);
-    // When a certificate of the chain has expired, a renewed copy of it may take its place.
+    // Verify the chain again if the cached one is not valid now, because an expired CA certificate in it may have been
+    // renewed.
     const isCurrent = known !== undefined && known.fromMs <= nowMs && nowMs <= known.untilMs;
     const trusted = isCurrent ? known : checkChain(certificates, this.#own.authorities, nowMs);
     if (typeof trusted === "string") return trusted;
@@ -102,7 +103,7 @@ function ownOf({ pem: { ca, cert = Buffer.of(), key = Buffer.of() } }: Material)
   return { key: createPrivateKey(key), certificates, authorities: certificatesOf("caFile", "", ca) };
 }
 
-/** Returns the reason as a string if the certificate is not trusted. */
+/** Verifies that the certificates form a trusted chain for a host. If they do not, returns the reason as a string. */
 function checkChain(
   certificates: readonly Uint8Array[],
   authorities: readonly X509Certificate[],
@@ -118,7 +119,7 @@ function checkChain(
   if (own === undefined) return "it has no certificate";
   const name = nameOf(own);
   const chain = chainOf(own, validFirst(between, nowMs), validFirst(authorities, nowMs));
-  // Only a CA may issue: a client could otherwise issue a host's certificate with its own key.
+  // Every issuer must be a CA. Otherwise a client could issue a host certificate with its own key.
   const mayIssue = (issuer: X509Certificate): boolean =>
     issuer.ca || (authorities.includes(issuer) && isVersion1(issuer));
   if (!chain?.slice(1).every((issuer) => mayIssue(issuer) && isForHosts(issuer.keyUsage ?? HOST_PURPOSES))) {
@@ -133,25 +134,37 @@ function checkChain(
   };
 }
 
-/** Node has no `subject` for a certificate whose names are only in subjectAltName, as cert-manager issues it. */
+/**
+ * Returns a certificate's name for messages. Node gives no `subject` for a certificate whose names are only in
+ * subjectAltName, as cert-manager issues them.
+ */
 function nameOf({ subject, subjectAltName }: Partial<X509Certificate>): string {
   if (!subject) return subjectAltName ?? "a holder without a name";
   return /^CN=(.+)$/m.exec(subject)?.[1] ?? subject.replaceAll("\n", ", ");
 }
 
-/** A CA that was renewed with its key has several certificates. As in OpenSSL, one that is valid now counts. */
+/**
+ * Sorts the currently valid certificates first. A CA that was renewed with the same key has several certificates, and
+ * as in OpenSSL, a currently valid one is preferred.
+ */
 function validFirst(certificates: readonly X509Certificate[], nowMs: number): X509Certificate[] {
   const isValid = (one: X509Certificate): boolean =>
     Date.parse(one.validFrom) <= nowMs && nowMs <= Date.parse(one.validTo);
   return certificates.toSorted((a, b) => Number(isValid(b)) - Number(isValid(a)));
 }
 
-/** `purposes` is Node's `X509Certificate.keyUsage`, which despite its name holds the extended key usage. */
+/**
+ * True if the extended key usage allows both server and client authentication. `purposes` is Node's
+ * `X509Certificate.keyUsage`, which despite its name contains the extended key usage.
+ */
 function isForHosts(purposes: readonly string[]): boolean {
   return HOST_PURPOSES.every((purpose) => purposes.includes(purpose));
 }
 
-/** Some tools make CAs of X.509 version 1, which has no field that marks a CA. OpenSSL accepts them as roots, too. */
+/**
+ * True for a self-signed X.509 version 1 certificate. Some tools create CAs of that version, which has no field that
+ * marks a CA. OpenSSL also accepts them as roots.
+ */
 function isVersion1({ raw, subject, issuer }: X509Certificate): boolean {
   const contentOf = (at: number): number => at + 2 + ((raw[at + 1] ?? 0) > 127 ? (raw[at + 1] ?? 0) & 127 : 0);
   return subject === issuer && raw[contentOf(contentOf(0))] !== VERSION_TAG;
@@ -170,7 +183,7 @@ function isRsa({ asymmetricKeyType: type }: KeyObject): boolean {
   return type === "rsa" || type === "rsa-pss";
 }
 
-/** Null for Edwards curves, whose signatures include their digest. */
+/** Returns the hash algorithm to sign with. It is null for Ed25519 and Ed448, whose algorithms include the hashing. */
 function digestOf({ asymmetricKeyType: type, asymmetricKeyDetails: details }: KeyObject): string | null {
   return type === "ed25519" || type === "ed448" ? null : (details?.hashAlgorithm ?? "sha256");
 }

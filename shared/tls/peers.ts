@@ -31,7 +31,7 @@ export class TlsPeers {
     });
   }
 
-  /** Checks the peer of a socket whose handshake has succeeded, until the socket closes. */
+  /** Starts monitoring the peer certificate of a socket whose handshake has succeeded, until the socket closes. */
   add(socket: TLSSocket): void {
     this.#certificates.set(socket, socket.getPeerCertificate(true));
     socket.once("close", () => this.#certificates.delete(socket));

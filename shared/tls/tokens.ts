@@ -13,7 +13,7 @@ import { decodeText } from "../input/input-text.js";
 import { type Caller, isRole, ROLES } from "./identity.js";
 import { bad, type Contents, type WatchEnv, Watched } from "./watched.js";
 
-/** Shorter tokens could be guessed. */
+/** Minimum length of a token, because shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 32;
 /** Forbidden permission bits. The group may read the file, because Kubernetes mounts secrets with this permission. */
 const FORBIDDEN_MODE = 0o027;
@@ -53,13 +53,13 @@ function tableOf(path: string, text: string): TokenTable {
     const refuse = (problem: string, expected: string): never => {
       throw new OpError("DL_ERR_INVALID_CONFIG", `tokenFile ${path}, line ${at + 1}: ${problem}, expected ${expected}`);
     };
-    // The text may be the token itself, so the message does not contain it.
+    // Do not quote the line's first word in the error, because it may be the token itself.
     if (!isRole(role)) return refuse("no role at its beginning", ROLES.join(", "));
     if (more.length > 0 || token === "") return refuse("not three words", "role, name and token");
     if (token.length < TOKEN_CHARS_MIN) {
       refuse(`a token of ${token.length} characters`, `at least ${TOKEN_CHARS_MIN}, such as \`openssl rand -hex 32\``);
     }
-    // Quotes around a token are rarely part of it. Callers may send it with or without them.
+    // Quotes around a token in the file are rarely meant as part of it, so accept the token with or without them.
     const plain = /^(["']).+\1$/.test(token) ? token.slice(1, -1) : token;
     for (const accepted of [token, plain]) table.set(hashOf(accepted), { name, role, isHost: false });
   }

@@ -1,8 +1,8 @@
 /**
- * A value that is derived from files, which may change while the process runs. While the value has followers, the files
- * are read every ten seconds, and new contents replace the value. Invalid contents change nothing, because a renewal
- * may have written only some of the files yet. They are retried every time, because the cause may be outside of the
- * files, such as their permissions or the clock.
+ * A value that is derived from files, which may change while the process runs. While the value has subscribers (see
+ * `follow`), the files are read every ten seconds, and new contents replace the value. Invalid contents leave the value
+ * unchanged, because a renewal may have written only some of the files so far. Invalid contents are validated again at
+ * every poll, because the cause may lie outside them, such as file permissions or the clock.
  */
 
 import { readFileSync, statSync } from "node:fs";
