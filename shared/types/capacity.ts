@@ -1,4 +1,7 @@
-/** What a replica accepts while its host is short of disk or memory. nodehost/engine/capacity/answer.ts decides it. */
+/**
+ * Which writes a replica accepts while its host is short of disk or memory. nodehost/engine/capacity/answer.ts decides
+ * this.
+ */
 import { OpError } from "../errors.js";
 import type { HostId, TimeMs } from "./ids.js";
 
@@ -9,9 +12,12 @@ export const REFUSAL_CAUSES: readonly RefusalCause[] = ["log", "disk", "heap", "
 
 /** Why a replica refuses writes. */
 export interface WriteRefusal {
-  /** "deletions" also allows other writes that add no data. */
+  /** Which writes the replica still accepts. "deletions" includes other writes that add no data. */
   readonly accepts: "deletions" | "nothing";
-  /** "log": the log is full and cannot shrink. "memory": the process's memory outside the heap is full. */
+  /**
+   * What is full. "log" means that the log is full and cannot be compacted, and "memory" means the process's memory
+   * outside the heap.
+   */
   readonly cause: "log" | "disk" | "heap" | "memory";
   /** The host of another member whose heap or memory is full. Empty if the cause is on the replica's own host. */
   readonly peerId: HostId;
@@ -25,14 +31,14 @@ export interface CallTime {
   readonly deadlineMs: TimeMs;
 }
 
-/** Says which writes a shard accepts. The object runtime checks it before it runs application code. */
+/** Tells which writes a shard accepts. The code that runs objects checks it before it calls application code. */
 export interface ShardCapacity {
   accepts(): Accepts;
   /** Returns the error for a write that is not accepted. A leader also looks for a voter with free capacity. */
   refuse(): OpError;
   /** False if too many bytes are in flight to accept a command with arguments of this size. */
   hasRoom(bytes: number): boolean;
-  /** False while the log is so busy that an entry of this size must wait in front of it. */
+  /** False while the log is so busy that a write of this size must wait before it is appended. */
   fitsInLog(call: CallTime, bytes: number, nowMs: TimeMs): boolean;
   /** Calls `resume` whenever capacity may have been freed, until it returns false. */
   wait(resume: () => boolean): void;
@@ -46,7 +52,7 @@ export function inFlightLimitError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
 }
 
-/** For objects without a host. */
+/** A capacity that accepts every write, for objects that run without a host. */
 export const UNLIMITED: ShardCapacity = {
   accepts: () => "all",
   refuse: () => new OpError("DL_ERR_INTERNAL"),
@@ -56,18 +62,22 @@ export const UNLIMITED: ShardCapacity = {
 };
 
 /**
- * A method of Drumline's own state machines. It says whether a command may be proposed while the shard accepts only
- * deletions.
+ * The key of a method of the built-in state machines. The method returns true if a command may be proposed while the
+ * shard accepts only deletions.
  */
 export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
 
 /**
- * A method of the objects' state machine. It says whether its file can take writes without growing. Only machines with
- * this method are restricted to deletions while the disk reserve is in use; others keep writing until the log is full.
+ * The key of a method of the objects' state machine. The method returns true if the state machine's file can take
+ * writes without growing. Only state machines with this method are restricted to deletions while the disk reserve is in
+ * use. The others keep writing until the log is full.
  */
 export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
 
-/** Custom state machines have neither method. */
+/**
+ * The optional methods with which a state machine supports accepting only deletions. Custom state machines have
+ * neither.
+ */
 export interface DeletingMachine {
   [ONLY_DELETES]?(command: Uint8Array): boolean;
   [HAS_FREE_PAGES]?(): boolean;

@@ -1,17 +1,19 @@
 /**
- * One budget for the uncommitted changes of all on-disk stores of a host. A change takes memory twice: in the heap
- * until its commit, and as a copy of its page in LMDB. LMDB keeps the page copies of its largest transaction until the
- * file is closed, so no store can borrow from another store's share of pages. The heap budget is divided into shares
- * only once it is used up.
+ * One memory budget for the uncommitted changes of all on-disk stores of a host. A change takes memory twice: in the
+ * heap until its commit, and as a copy of its page in LMDB. LMDB keeps the page copies of its largest transaction until
+ * the file is closed, so each store has a fixed share of the page budget and cannot use another store's share. The heap
+ * budget is common to all stores, and is divided into shares only once it is used up.
  *
- * Invariant: the budget only decides when a store commits, and never what an entry does.
+ * Invariant: the budget only decides when a store commits, and never changes the effect of an entry.
  */
 
 const MIB = 1024 * 1024;
 const HOST = { heapBytes: 16 * MIB, pageBytes: 16 * MIB };
-/** Smaller transactions would cost more flushes than their memory is worth. */
+/**
+ * The smallest share that a store gets. Smaller transactions would cost more in disk flushes than they save in memory.
+ */
 const SHARE_BYTES_MIN = 64 * 1024;
-/** Larger transactions would block the event loop for too long. */
+/** Maximum heap size of one transaction's changes. Larger transactions would block the event loop for too long. */
 export const TRANSACTION_BYTES_MAX = 2 * MIB;
 const PAGE_BYTES = 4_096;
 /** The overhead of a record in its page, besides key and value. */
@@ -20,7 +22,7 @@ const RECORD_BYTES = 32;
 export interface ChangeAccount {
   /**
    * Records the size of the store's uncommitted changes, and returns it as a fraction of the store's share. At 1 or
-   * more, the store commits. At 2 or more, it also waits for the commit in flight.
+   * more, the store should commit. At 2 or more, it should also wait for the commit in flight.
    */
   weigh(heapBytes: number, pageBytes: number): number;
   close(): void;
@@ -57,14 +59,16 @@ export class ChangeBudget {
   }
 }
 
-/** The bytes of pages that LMDB copies for changes to random keys: one page per change, but at most the whole store. */
+/**
+ * Estimates the bytes that LMDB copies for changes to random keys: one page per change, but at most the whole store.
+ */
 export function changedPageBytes(changes: number, storeBytes: number): number {
   return Math.min(changes * PAGE_BYTES, storeBytes);
 }
 
 /**
- * The same for one record of a snapshot, whose keys are in ascending order. LMDB does not keep the copy of a value that
- * spans several pages.
+ * Estimates the bytes that LMDB copies when it loads one record of a snapshot, whose keys are in ascending order. A
+ * value that spans several pages does not count, because LMDB does not keep its copy.
  */
 export function loadedPageBytes(keyBytes: number, valueBytes: number): number {
   return RECORD_BYTES + keyBytes + (valueBytes > PAGE_BYTES ? 0 : valueBytes);

@@ -9,7 +9,7 @@ import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId, Target,
 import type { Membership, Role } from "./membership.js";
 import type { KeyspaceReport } from "./object-reports.js";
 
-/** One replica in a report of its host. */
+/** The status of one replica in a report of its host. The code calls it a row of the report. */
 export interface ClusterInfo {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -24,56 +24,68 @@ export interface ClusterInfo {
   /** Config change index as applied by this replica. */
   readonly configChangeIndex: Index;
   readonly lineage: number;
-  /** Nothing is applied yet, so the membership is unknown. */
+  /** True if the replica has not applied anything yet, so that its membership is unknown. */
   readonly pending: boolean;
-  /** The membership is omitted to save bandwidth. */
+  /** True if the membership is omitted to save bandwidth. */
   readonly incomplete: boolean;
   readonly applied: Index;
   readonly commit: Index;
-  /** The last entry of its log. Undefined if the log is empty or the replica does not run. */
+  /** The last entry of the replica's log. Undefined if the log is empty or the replica does not run. */
   readonly logEnd?: LogEnd | undefined;
   /** Replication progress of each member; only in reports of leaders. */
   readonly progress: readonly MemberProgress[];
   /** Why the replica does not run (fenced, damaged, removed); empty if it runs. */
   readonly fault: string;
-  /** `index:hash` of the state. Empty if the machine has no hash, and in reports to masters. */
+  /** `index:hash` of the state. Empty if the state machine has no hash, and in reports to masters. */
   readonly stateHash: string;
   /**
-   * What the replica waits for, empty if nothing: for permission to take part in its shard after a start, for votes or
-   * entries, or for a leader.
+   * What the replica is waiting for: permission to take part in its shard after a start, votes or entries, or a leader.
+   * Empty if it is not waiting.
    */
   readonly waiting: string;
   /**
-   * Replicas that do not lead report only their reads. Undefined if all values are 0, or if the host does not measure
-   * them.
+   * The load of the shard. Replicas that do not lead report only their reads. Undefined if all values are 0, or if the
+   * host does not measure them.
    */
   readonly load?: ShardLoad | undefined;
   /** Set while the replica runs and does not keep up with its shard, or is damaged. Hosts before 0.4 do not report it. */
   readonly trouble?: ApplyTrouble | undefined;
-  /** Set for every running replica of objects. Hosts before 0.4 do not report it. */
+  /** The shard's phase in a split. Set for every running replica of an object shard, except by hosts before 0.4. */
   readonly split?: SplitReport | undefined;
   /** Set while the replica refuses writes for lack of disk or memory. Hosts before 0.7 do not report it. */
   readonly refusal?: WriteRefusal | undefined;
-  /** Set after a crash, until the replica's data on disk is checked. It leads only if no checked voter can. */
+  /**
+   * Set after a crash, until the replica's data on disk has been checked. Until then, the replica leads only if no
+   * voter with checked data can.
+   */
   readonly unchecked?: boolean | undefined;
 }
 
-/** The index is the number in messages and in the state of a shard: append only. */
+/**
+ * The phases of a shard in a split. A phase is stored and sent as its position in this list, so new phases must be
+ * added at the end.
+ */
 export const SPLIT_PHASES = ["open", "draining", "sealed", "retired", "born"] as const;
 
-/** See docs/internals/splitting.md. Only an open shard takes commands. */
+/** A shard's phase in a split; see docs/internals/splitting.md. A shard accepts commands only in the phase "open". */
 export type SplitPhase = (typeof SPLIT_PHASES)[number];
 
 /** A shard's role in a split, according to the entries that a replica has applied. */
 export interface SplitReport {
-  /** The last split for which it has applied a request; 0 if there was none. */
+  /** The id of the last split for which the replica has applied a request; 0 if there was none. */
   readonly splitId: number;
   readonly phase: SplitPhase;
-  /** Set only for a retired shard, so that masters that have lost their record of the split can recover it. */
+  /**
+   * The new shards. Set only in the phase "retired", so that masters that have lost their record of the split can
+   * recover it.
+   */
   readonly children?: readonly ChildSlots[];
 }
 
-/** A child has the slots of its parent from `firstSlot` up to the first slot of the next child. */
+/**
+ * One of the new shards of a split. It gets the original shard's slots (keys are hashed to slots) from `firstSlot` up
+ * to the `firstSlot` of the next child.
+ */
 export interface ChildSlots {
   readonly shardId: ShardId;
   readonly firstSlot: number;
@@ -82,17 +94,20 @@ export interface ChildSlots {
 /** Why a running replica does not apply its shard's entries in time, or should not serve the shard. */
 export interface ApplyTrouble {
   /**
-   * - stalled: it has made no progress for several seconds, at an entry that another voter has applied.
+   * - stalled: the replica has made no progress for several seconds, at an entry that another voter has applied.
    * - slow: its entries keep waiting much longer than those of another voter.
    * - stuck: it has made no progress for several seconds, but is not known to be at fault. The command may hang on all
    *   replicas, or a snapshot may be delaying the leader.
    * - damaged: data of its state machine fails its checksum. Its log is intact, so it continues to vote.
    */
   readonly kind: "stalled" | "slow" | "stuck" | "damaged";
-  /** The first and the last entry of the update at which the trouble began. They differ for a batch. */
+  /**
+   * The first and the last entry of the state machine update in which the trouble began. They differ if the update
+   * applies a batch of entries.
+   */
   readonly index: Index;
   readonly lastIndex: Index;
-  /** The host can restart the replica with a new state machine, without waiting for the old machine. */
+  /** True if the host can restart the replica with a new state machine, without waiting for the old state machine. */
   readonly canRestart: boolean;
   /** Only if damaged: what was found, with the name of the file. */
   readonly damage?: string;
@@ -100,7 +115,7 @@ export interface ApplyTrouble {
   readonly servesOn?: boolean;
 }
 
-/** Completes the sentence "the replica is …". */
+/** Describes the trouble in words that complete the sentence "the replica is …". */
 export function troubleText({ kind, index, lastIndex, damage, servesOn }: ApplyTrouble): string {
   if (kind === "damaged")
     return `damaged (${damage})${servesOn ? ", and keeps serving because no other voter is healthy" : ""}`;
@@ -117,7 +132,9 @@ export function troubleText({ kind, index, lastIndex, damage, servesOn }: ApplyT
 export interface ShardLoad {
   /** Committed entries per second. */
   readonly writesPerSecond: number;
-  /** Queries per second: in a report those of one replica, in the masters' answers those of all replicas. */
+  /**
+   * Queries per second. A host's report counts those of one replica, and the masters' answers those of all replicas.
+   */
   readonly readsPerSecond: number;
   /** Size of the committed entries per second. */
   readonly bytesPerSecond: number;
@@ -126,13 +143,16 @@ export interface ShardLoad {
    * directory. For objects in memory, an estimate of their encoded size with their rows. 0 if unknown.
    */
   readonly sizeBytes: number;
-  /** Estimate of what a replica takes of the heap of its host. Absent if it takes none, and before version 0.5. */
+  /** Estimated heap use of one replica. Absent if it uses none, and before version 0.5. */
   readonly heapBytes?: number;
-  /** Number of objects, rows and tasks. Only shards of objects have this and the next two, from version 0.5 on. */
+  /**
+   * Number of objects, rows and tasks. Only object shards report `items`, `workBytes` and `copiedBytes`, from version
+   * 0.5 on.
+   */
   readonly items?: number;
-  /** Estimate of the heap that tasks, messages and stored answers take, with either storage. */
+  /** Estimated heap use of tasks, messages and stored answers, whether the objects are kept in memory or on disk. */
   readonly workBytes?: number;
-  /** The part of `workBytes` that a split gives to both new shards. */
+  /** The part of `workBytes` that a split copies to both new shards. */
   readonly copiedBytes?: number;
   /** Size of the log entries that a new replica needs after the snapshot. Absent up to 128 KiB, and before version 0.9. */
   readonly logBytes?: number;
@@ -157,7 +177,10 @@ export interface MemberProgress {
   readonly silentMs: number;
   /** Set while the leader sends this member a snapshot. */
   readonly copy?: CopyProgress;
-  /** Set in reports to masters if it has lacked committed entries for unusually long. Hosts before 0.7 do not report it. */
+  /**
+   * How long the member has been missing committed entries. Set in reports to masters only if that time is unusually
+   * long. Hosts before 0.7 do not report it.
+   */
   readonly behindMs?: number;
 }
 
@@ -166,7 +189,7 @@ export interface CopyProgress {
   readonly sentBytes: number;
   /** Estimated for an on-disk state machine; 0 if unknown. */
   readonly totalBytes: number;
-  /** Mean since the transfer began or was resumed. */
+  /** The average rate since the transfer began or was resumed. */
   readonly bytesPerSecond: number;
 }
 
@@ -179,7 +202,7 @@ export interface LogInfo {
 /** Another host to which the reporting host keeps a connection, to test whether they reach each other. */
 export interface PeerContact {
   readonly hostId: HostId;
-  /** Both sides have accepted the connection. */
+  /** True if both sides have accepted the connection. */
   readonly connected: boolean;
   /** How long the connection has been failing, in milliseconds. */
   readonly failingMs: number;
@@ -189,11 +212,14 @@ export interface PeerContact {
   readonly roundTripMicros?: number;
 }
 
-/** A host with members of shards that the reporting host leads, from which nothing arrives. */
+/**
+ * A host from which the reporting host receives no messages, although it has members of shards that the reporting host
+ * leads.
+ */
 export interface SilentPeer {
   readonly target: Target;
   readonly silentMs: number;
-  /** The reporting host has no connection to it either. Hosts before 0.7 do not report it. */
+  /** True if the reporting host also has no connection to the silent host. Hosts before 0.7 do not report it. */
   readonly unreachable?: boolean;
 }
 
@@ -218,21 +244,27 @@ export interface NodeHostInfo {
   readonly logInfo: readonly LogInfo[];
   /** Hosts from which leaders on this host get no messages: independent evidence that they are down. */
   readonly silentPeers: readonly SilentPeer[];
-  /** Connections to other hosts, also without a common shard. Undefined if the host does not test them. */
+  /**
+   * The state of this host's connections to other hosts, including hosts with which it shares no shard. Undefined if
+   * the host does not test connections.
+   */
   readonly contacts?: readonly PeerContact[] | undefined;
-  /** The host is shutting down normally. */
+  /** True if the host is shutting down gracefully. */
   readonly stopping: boolean;
-  /** Highest master fence that the host has accepted (see RequestFence). Both are 0 if there was none. */
+  /**
+   * The highest lineage and term of shard 0 that the host has accepted in a master's request (see RequestFence). Both
+   * are 0 if there was no request.
+   */
   readonly highestMasterLineage: number;
   readonly highestMasterTerm: Term;
   /**
-   * The error code and the reason why no replica in this directory may run: it is an outdated copy, or two processes
-   * use it. Empty if there is no such fault.
+   * If no replica in the host's data directory may run, the error code and the reason: the directory is an outdated
+   * copy, or two processes use it. Otherwise empty.
    */
   readonly directoryFault: string;
-  /** WAL sequence found when this incarnation started. */
+  /** The sequence number of the write-ahead log that the host found when this incarnation started. */
   readonly recoveredSequence: number;
-  /** Highest durable WAL sequence. */
+  /** The highest sequence number of the write-ahead log that is durable. */
   readonly durableSequence: number;
   /** The kinds of requests that the host supports: see CONTROL_LEVEL. */
   readonly controlLevel: number;
@@ -242,41 +274,48 @@ export interface NodeHostInfo {
   readonly featureLevel: number;
   /** Clock of the machine in milliseconds since 1970; 0 or absent if the host does not report it. */
   readonly clockMs?: number;
-  /** The time that the host has from the masters, in milliseconds since 1970; 0 or absent if it has none. */
+  /**
+   * The deployment time that the host has learned from the masters, in milliseconds since 1970; 0 or absent if unknown.
+   */
   readonly timeMs?: number;
   /** Time since the start of the host; 0 or undefined if unknown. */
   readonly uptimeMs?: number | undefined;
   readonly load: HostLoad;
   /** The keyspaces that have a replica on the host. Absent if there are none, and for version 0.2. */
   readonly keyspaces?: readonly KeyspaceReport[];
-  /** Absent without certificates, and before version 0.4. */
+  /** When the host's certificate expires. Absent if it has no certificate, and before version 0.4. */
   readonly certificate?: CertificateExpiry;
-  /** Refused changes of certificate or token files, and ports that are open without certificates. Absent if none. */
+  /**
+   * Warnings about rejected changes of certificate or token files, and about ports that are open without certificates.
+   * Absent if there are none.
+   */
   readonly accessWarnings?: readonly string[];
 }
 
-/** When the certificate of a process expires, and the first of the CAs above it, in milliseconds since 1970. */
+/** The expiry of a process's certificate, and the earliest expiry among its CAs, in milliseconds since 1970. */
 export interface CertificateExpiry {
   readonly expiresAtMs: number;
   readonly caExpiresAtMs: number;
 }
 
 /**
- * The changes since the host's last report, for masters that accept deltas: they keep the regular reports of a host
- * with a thousand replicas small. Masters compare the sums with their own, and request what was lost.
+ * The changes since the host's last report, for masters that accept deltas. Deltas keep the regular reports of a host
+ * with a thousand replicas small. The masters compare the checksums in `sums` with their own, and request the rows
+ * whose changes were lost.
  */
 export interface HostDelta {
-  /** Like a full report, but `clusterInfo` has only changed rows and the rows of `buckets`. */
+  /** Like a full report, but `clusterInfo` has only the replicas that have changed, and all replicas in `buckets`. */
   readonly info: NodeHostInfo;
   /** Replicas that were reported before and are gone. */
   readonly gone: readonly LogInfo[];
   /**
-   * Buckets (report-sums.ts) of which this report has all rows. Other rows reported earlier in these buckets are gone.
+   * The buckets (groups of shards, see report-sums.ts) for which this report lists every replica. Any other replica
+   * that was reported earlier in these buckets is gone.
    */
   readonly buckets: readonly number[];
-  /** For each bucket, the sum over its rows as last reported. */
+  /** For each bucket, the checksum of its replicas' rows as they were last reported. */
   readonly sums: readonly number[];
-  /** Sum over all replicas with data here, whether or not this report lists them. */
+  /** The checksum of the list of all replicas with data on this host, whether or not this report lists them. */
   readonly logSum: number;
 }
 
@@ -292,12 +331,18 @@ export interface HostLoad {
   readonly loopDelayMs: number;
   /** Percentage of one core. */
   readonly cpuPercent: number;
-  /** Usable size of the file system, used or free, by anyone. 0 if unknown, as from version 0.1. */
+  /**
+   * Total usable size of the file system, whether free or used by any program. 0 if unknown; version 0.1 does not
+   * report it.
+   */
   readonly diskSizeBytes: number;
-  /** The disk of the data directory, if the figures above are those of a log on another disk. From version 0.6 on. */
+  /**
+   * Free space and size of the data directory's disk. Set only if the log is on another disk, which the `disk…` fields
+   * then describe. Reported from version 0.6 on.
+   */
   readonly dataFreeBytes?: number;
   readonly dataSizeBytes?: number;
-  /** Writes are refused because the log's disk is full. */
+  /** True if writes are refused because the log's disk is full. */
   readonly diskFull: boolean;
   /** Entries per second that leaders on this host have committed since the last report. */
   readonly writesPerSecond: number;
@@ -306,20 +351,20 @@ export interface HostLoad {
    */
   readonly writeMicros?: number;
   /**
-   * Used heap after the last full collection, with an estimate of what the shards have gained since, and its limit.
-   * Absent before version 0.4.
+   * `heapLiveBytes` is the heap in use after the last full garbage collection, plus an estimate of how much the shards
+   * have grown since. `heapLimitBytes` is the heap limit. Both are absent before version 0.4.
    */
   readonly heapLiveBytes?: number;
   readonly heapLimitBytes?: number;
-  /** Estimate of the part that the shards take. Absent before version 0.5. */
+  /** Estimated heap use of the shards. Absent before version 0.5. */
   readonly heapDataBytes?: number;
-  /** Its shards in memory take only deletions, because the heap is full. */
+  /** True if the heap is full, so that the host's in-memory shards accept only deletions. */
   readonly heapFull?: boolean;
   /** Present while the host gets more calls than it can serve. Hosts before version 0.8 never report it. */
   readonly overload?: HostOverload;
 }
 
-/** The overload of a host, averaged over those of the last ten seconds in which it was overloaded. */
+/** Figures of an overloaded host. They are averages over the last ten seconds, counting only the overloaded seconds. */
 export interface HostOverload {
   /** Calls that the host or its clients have rejected, because they could not be answered in time. */
   readonly rejectedPerSecond: number;
@@ -338,10 +383,16 @@ export interface ReplicaSettings {
   readonly compactionOverhead: number;
 }
 
-/** The host checks these values before it executes a request. On a mismatch it answers DL_ERR_FENCED. */
+/**
+ * The values that a host checks before it executes a master's request, to reject requests that are outdated or meant
+ * for another host or incarnation. On a mismatch the host answers DL_ERR_FENCED.
+ */
 export interface RequestFence {
   readonly deploymentId: number;
-  /** A host remembers the highest pair (shard 0 lineage, master term), and refuses requests with a lower one. */
+  /**
+   * The lineage and term of shard 0. A host remembers the highest pair it has seen, and refuses requests with a lower
+   * pair.
+   */
   readonly masterLineage: number;
   readonly masterTerm: Term;
   readonly hostId: HostId;
@@ -352,9 +403,9 @@ export interface RequestFence {
 }
 
 /**
- * The `controlLevel` that hosts of this version report, like all hosts of the upgrade window. A host cannot decode an
- * unknown kind of request, so each new kind needs a new level, and masters must send it only to hosts that report that
- * level.
+ * The `controlLevel` that hosts of this version report, as do all older versions that may run alongside it. It tells
+ * the masters which kinds of requests a host understands. A host cannot decode an unknown kind, so each new kind needs
+ * a new level, and masters must send it only to hosts that report that level.
  */
 export const CONTROL_LEVEL = 5;
 
@@ -369,13 +420,16 @@ export type HostAction =
     }
   /** First start of a member that was added later. */
   | { readonly kind: "join"; readonly replicaId: ReplicaId; readonly app: string; readonly settings: ReplicaSettings }
-  /** Restarts a replica that has data on this host. A running replica is not affected, unless its update hangs. */
+  /**
+   * Restarts a replica that has data on this host. A running replica is not affected, unless its state machine hangs in
+   * an update.
+   */
   | { readonly kind: "restart"; readonly replicaId: ReplicaId }
   /** First start of a witness. */
   | { readonly kind: "joinWitness"; readonly replicaId: ReplicaId; readonly settings: ReplicaSettings }
   /**
-   * After a loss of quorum: the replica becomes the only member, with lineage + 1. Refused if its log does not end at
-   * `logEnd`, because then the shard had a quorum again.
+   * Recovers from a loss of quorum: the replica becomes the only member, with lineage + 1. The request is refused if
+   * the replica's log does not end at `logEnd`, because that shows that the shard has had a quorum again.
    */
   | {
       readonly kind: "goOnAlone";
@@ -383,7 +437,7 @@ export type HostAction =
       readonly lineage: number;
       readonly logEnd: LogEnd;
     }
-  /** After the loss of all members: the replica is made from an exported snapshot, as the only member. */
+  /** Recovers from the loss of all members: creates the replica from an exported snapshot, as the only member. */
   | {
       readonly kind: "restore";
       readonly replicaId: ReplicaId;
@@ -392,7 +446,9 @@ export type HostAction =
       /** Minimum lineage of the new membership. */
       readonly lineage: number;
     }
-  /** Requests for a split of an object shard, which this replica proposes. */
+  /**
+   * Steps in the split of an object shard (docs/internals/splitting.md). The replica proposes the step to its shard.
+   */
   | { readonly kind: "freeze" | "thaw"; readonly replicaId: ReplicaId; readonly splitId: number }
   | {
       readonly kind: "retire";
@@ -401,8 +457,9 @@ export type HostAction =
       readonly children: readonly ChildSlots[];
     }
   /**
-   * First start of the replicas of new shards, which are made from this host's sealed replica of their parent. The
-   * request and `replicaId` name the first child, so that a request to the parent does not wait for this request.
+   * Creates this host's replicas of the new shards of a split, from its replica of the original shard, which no longer
+   * changes. The request's shard id and `replicaId` name the first new shard, so that requests to the original shard do
+   * not wait behind this request.
    */
   | {
       readonly kind: "createChildren";
@@ -438,14 +495,14 @@ export interface NewChild {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly membership: Membership;
-  /** Both ends are included. */
+  /** The new shard's range of slots, including both ends. */
   readonly firstSlot: number;
   readonly lastSlot: number;
-  /** This replica campaigns immediately. The others wait for an election timeout. */
+  /** True if this replica starts an election immediately. The other replicas wait for an election timeout. */
   readonly leadsFirst: boolean;
 }
 
-/** A request of a master to one host. Delivered at least once, idempotent, fenced. */
+/** A request of a master to one host. It is delivered at least once, is idempotent, and is checked against `fence`. */
 export interface HostRequest {
   /** Unique per operation, step and attempt. A host that has executed the request only repeats its answer. */
   readonly requestId: string;
@@ -455,7 +512,9 @@ export interface HostRequest {
   readonly action: HostAction;
 }
 
-/** The host's answer. Only a hint for the master: a step is complete when reports show its effect. */
+/**
+ * The host's answer to a request. It is only a hint for the master: a step is complete when reports show its effect.
+ */
 export interface HostResult {
   readonly requestId: string;
   readonly hostId: HostId;
@@ -473,24 +532,30 @@ export interface ReportRefusal {
 
 /** A master's answer to a report. */
 export interface ReportReply {
-  /** Fence of the leading master; 0 if the answering master is not the leader. */
+  /**
+   * The term and lineage of shard 0 at the leading master (see RequestFence); 0 if the answering master is not the
+   * leader.
+   */
   readonly masterTerm: Term;
   readonly masterLineage: number;
-  /** Open requests for this host. They are repeated until they are done or replaced. */
+  /** The pending requests for this host. They are repeated until they are done or replaced. */
   readonly requests: readonly HostRequest[];
   /** Set if the masters know that the reporting directory is an old copy, or in use twice. */
   readonly refusal: ReportRefusal | undefined;
-  /** Buckets of which the next report must have all rows. */
+  /** The buckets (see report-sums.ts) for which the next report must list every replica. */
   readonly pullBuckets: readonly number[];
-  /** The next report must be a full one. */
+  /** True if the next report must be a full report instead of a delta. */
   readonly pullAll: boolean;
   /** Time of the deployment in milliseconds since 1970; 0 or absent if the masters do not know it. */
   readonly timeMs?: number;
-  /** Silence after which the masters replace the replicas of a host; 0 or absent if unknown. */
+  /** How long a host may send no reports before the masters replace its replicas; 0 or absent if unknown. */
   readonly downAfterMs?: number;
-  /** Rate at which the host sends, and receives, snapshots; 0 or absent = by its own setting. */
+  /**
+   * Bandwidth limit for the snapshots that the host sends, and for those it receives. If 0 or absent, the host's own
+   * setting applies.
+   */
   readonly snapshotBytesPerSecond?: number;
-  /** Feature level in force; 0 or absent from masters before 0.3. */
+  /** The deployment's current feature level; 0 or absent from masters before 0.3. */
   readonly featureLevel?: number;
 }
 
@@ -500,7 +565,7 @@ export interface RegistryView {
   readonly hosts: readonly RegistryHost[];
   readonly removedHostIds: readonly HostId[];
   readonly shards: readonly RegistryShard[];
-  /** In answers: the next page begins after this id; 0 if there is no further page. */
+  /** In the answer to a page request: the next page begins after this shard id; 0 if there is no further page. */
   readonly nextShardId: ShardId;
   /**
    * The view is complete for ids above `afterShardId` up to `throughShardId`: a shard in this range that is not listed
@@ -511,8 +576,8 @@ export interface RegistryView {
   /** All keyspaces whose shards are not all created yet. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
   /**
-   * The default keyspace, for clients that name none: the last keyspace to have been the only one. Set only if there
-   * are several.
+   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. Set only if
+   * there are several keyspaces.
    */
   readonly defaultKeyspace?: string;
 }
@@ -523,7 +588,7 @@ export interface RegistryHost {
   readonly raftAddress: string;
   /** Address of its gRPC API, "" if it has none. */
   readonly apiAddress: string;
-  /** Number of its starts. */
+  /** How often the host has started on its data directory. */
   readonly incarnation: number;
 }
 
@@ -537,15 +602,15 @@ export interface RegistryChange {
   /** New or changed shards, in their current state. */
   readonly shards: readonly RegistryShard[];
   readonly removedShardIds: readonly ShardId[];
-  /** No further change was waiting: after this one, the reader is up to date. */
+  /** True if no further change was waiting, so that the reader is up to date after this change. */
   readonly isCurrent: boolean;
-  /** The registry is complete: whatever was not listed so far does not exist. */
+  /** True if the changes so far cover the whole registry, so that whatever they have not listed does not exist. */
   readonly isComplete: boolean;
   /** All keyspaces whose shards are not all created yet, even if that has not changed. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
   /**
-   * The default keyspace, for clients that name none: the last keyspace to have been the only one. Set only if there
-   * are several.
+   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. Set only if
+   * there are several keyspaces.
    */
   readonly defaultKeyspace?: string;
   /** Time of the host that sent the change, in milliseconds since 1970; 0 or absent if unknown. */
@@ -559,19 +624,24 @@ export interface RegistryShard {
   readonly name: string;
   readonly app: string;
   readonly configChangeIndex: Index;
-  /** 0 if unknown. */
+  /** The replica id of the leader; 0 if unknown. */
   readonly leaderReplicaId: ReplicaId;
   readonly leaderTerm: Term;
   readonly replicas: readonly { readonly replicaId: ReplicaId; readonly hostId: HostId; readonly role: Role }[];
-  /** Absent if the shard belongs to no keyspace. */
+  /**
+   * The range of slots (keys are hashed to slots) that the shard serves. Absent if the shard belongs to no keyspace.
+   */
   readonly slots?: ShardSlots;
-  /** Replaces `slots` if the keyspace was restored from a backup. Clients of version 0.2 do not see it. */
+  /** Set instead of `slots` if the keyspace was restored from a backup. Clients of version 0.2 do not see it. */
   readonly copySlots?: ShardSlots;
-  /** Replaces `slots` after a split: the slots that the shard had. It forwards calls to the shards that have them. */
+  /**
+   * Set instead of `slots` after the shard was split: the slots that it used to have. The shard forwards calls to the
+   * shards that have these slots now.
+   */
   readonly retiredSlots?: ShardSlots;
 }
 
-/** The slots of a keyspace that belong to one shard, both ends included. */
+/** The range of a keyspace's slots that one shard serves, including both ends. Every key is hashed to a slot. */
 export interface ShardSlots {
   readonly keyspace: string;
   readonly firstSlot: number;

@@ -1,37 +1,47 @@
 /**
- * How full the heap of a host may get. Hosts and masters use the same figures: the heap that is live after a full
- * garbage collection, and the part of it that the host's shards take.
+ * Thresholds for how full the heap of a host may get. Hosts and masters compare them with the same two figures: the
+ * heap in use after a full garbage collection, and the part of it that the host's shards use.
  */
 
-/** Shares of the heap's limit. */
+/** Thresholds of heap use, as fractions of the heap limit. */
 export const HEAP_SHARES = {
-  /** Operators are warned, and balancing adds no more replicas. */
+  /** From this level on, operators are warned, and balancing adds no more replicas to the host. */
   nearlyFull: 0.7,
-  /** The masters move replicas away. */
+  /** From this level on, the masters move replicas away from the host. */
   relieved: 0.75,
-  /** Repairs add no more replicas. The gap to `full` is left for clients' writes, and for estimation errors. */
+  /**
+   * From this level on, repairs add no replicas. The gap to `full` is left for clients' writes and estimation errors.
+   */
   planned: 0.8,
-  /** Shards in memory accept only deletions. */
+  /** From this level on, in-memory shards accept only deletions. */
   full: 0.85,
-  /** V8 aborts the process when collections free little memory, which happens before the heap is used up. */
+  /**
+   * The heap counts as exhausted at this level, because V8 aborts the process when collections free little memory,
+   * which happens before the heap is used up.
+   */
   exhausted: 0.9,
   /**
-   * If the shards take less than this, they are not what fills the heap, so refusing their writes would not save the
-   * process.
+   * If the shards use less than this fraction, they are not what fills the heap, so refusing their writes would not
+   * save the process.
    */
   data: 0.2,
 } as const;
 
-/** The part of a page of V8's old generation that holds objects, and the largest object that shares a page. */
+/**
+ * The usable bytes in a page of V8's old generation, and the size of the largest object that shares a page with others.
+ */
 const PAGE = { bytes: 257_500, objectBytes: 128 * 1024 };
-/** Smaller objects leave gaps of less than 2 % of a page. */
+/** Objects up to this size waste less than 2 % of a V8 page, which is ignored. */
 const GAPLESS_BYTES = 4 * 1024;
 
 export interface MemoryUse {
   readonly heapBytes: number;
-  /** Space in V8's pages that its objects leave unusable. V8 limits its pages, not the bytes that are used in them. */
+  /**
+   * Space in V8's heap pages that is unusable because no further object fits. It matters because V8's heap limit
+   * applies to whole pages, not to the bytes that are used in them.
+   */
   readonly gapBytes: number;
-  /** The content of Uint8Arrays, which counts only for the memory of the process. */
+  /** Memory outside the heap: the content of Uint8Arrays. It counts only towards the total memory of the process. */
   readonly outsideBytes: number;
 }
 
@@ -39,9 +49,9 @@ export interface MemoryUse {
 export interface DecodedCache {
   readonly bytes: number;
   bytesMax: number;
-  /** The application's limit for `bytesMax`. Default: none. */
+  /** An upper bound for `bytesMax` that the application has configured. Default: none. */
   readonly boundBytes?: number;
-  /** To be called ten times a second. */
+  /** Does periodic maintenance, such as evicting objects above the limit. It must be called ten times a second. */
   tidy(): void;
 }
 
@@ -56,10 +66,12 @@ export function pageGapOf(bytes: number): number {
   return Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / bytes)) - bytes;
 }
 
-/** A method of Drumline's own state machines that estimates the memory of their data. It must be cheap. */
+/**
+ * The key of a method of the built-in state machines that estimates the memory of their data. The method must be cheap.
+ */
 export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 
-/** The engine's view of an in-memory state machine. Custom state machines lack these members. */
+/** The optional members through which a host learns a state machine's memory use. Custom state machines lack them. */
 export interface HeapUser {
   [MEMORY_USE]?(): MachineMemory;
   readonly [DISK_CACHE]?: DecodedCache;
@@ -68,7 +80,7 @@ export interface HeapUser {
 /** The property in which an on-disk object state machine keeps its cache. */
 export const DISK_CACHE = Symbol.for("drumline.diskCache");
 
-/** The cache of a machine of objects, with either storage. */
+/** Returns the cache of an object shard's state machine, whether it keeps its objects in memory or on disk. */
 export function cacheOf(machine: HeapUser | undefined): DecodedCache | undefined {
   return machine?.[DISK_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
 }

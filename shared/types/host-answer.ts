@@ -12,7 +12,10 @@ interface HostFacts extends Omit<HostAnswer, "replicas"> {
   readonly clusterInfo: readonly ClusterInfo[];
 }
 
-/** A replica that has a fault does not run, and neither does one in a directory that is refused. */
+/**
+ * Builds the answer to a probe, which lists only running replicas. A replica with a fault does not run, and no replica
+ * runs if the data directory has a fault.
+ */
 export function hostAnswerOf({ deploymentId, hostId, dataSetId, directoryFault, clusterInfo }: HostFacts): HostAnswer {
   const running = directoryFault === "" ? clusterInfo.filter(({ fault }) => fault === "") : [];
   const replicas = running.map(({ shardId, replicaId, isLeader }) => ({ shardId, replicaId, isLeader }));

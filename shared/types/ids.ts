@@ -22,14 +22,17 @@ export type DataSetId = string;
 /** Address of a shard's member: a HostId (with masters) or `host:port` (without). */
 export type Target = string;
 
-/** Identifies one start of a host. Durable before the host sends its first message. */
+/** Identifies one start of a host. It is stored on disk before the host sends its first message. */
 export interface Incarnation {
   readonly counter: number;
   /** 8 random bytes as 16 hexadecimal digits. They distinguish two copies of the same directory. */
   readonly nonce: string;
 }
 
-/** Identifies a request of one start of one replica. Part of log entries and ReadIndex messages. */
+/**
+ * Identifies a request (a proposal or a read) by its replica, the incarnation of that replica's host, and a sequence
+ * number. It is part of log entries and ReadIndex messages.
+ */
 export interface RequestKey {
   readonly replicaId: ReplicaId;
   readonly incarnation: number;

@@ -14,7 +14,7 @@ export type Role = "voter" | "nonVoting" | "witness";
  * (`lineage`, `configChangeIndex`) is the newest.
  */
 export interface Membership {
-  /** Incremented each time the membership is forced (shrink, import). */
+  /** Incremented each time the membership is rewritten without a quorum, by a shrink or by importing a snapshot. */
   readonly lineage: number;
   /**
    * Log index of the last membership change. A change request may specify it, and then fails if another change came
@@ -34,25 +34,27 @@ export interface Membership {
 /**
  * `addVoter` promotes an existing non-voting member and keeps its target. `addNonVoting` with `bootstrap` adds a future
  * voter: the leader promotes it when it has caught up. `shrink` makes `replicaId` the only member and raises the
- * lineage; it is never proposed, but written offline after a loss of quorum (nodehost/tools/shrink.ts).
+ * lineage; a `shrink` is never proposed, but written offline after a loss of quorum (nodehost/tools/shrink.ts).
  */
 export type ConfigChangeKind = "addVoter" | "addNonVoting" | "addWitness" | "remove" | "shrink";
 
 export interface ConfigChange {
   readonly kind: ConfigChangeKind;
   readonly replicaId: ReplicaId;
-  /** Empty for `remove`. Empty for `shrink` keeps the current target. */
+  /** The member's address. It is empty for `remove`. For `shrink`, an empty target keeps the current address. */
   readonly target: Target;
   /** If not 0, the change is refused unless this equals the current config change index when it is applied. */
   readonly expectedConfigChangeIndex: Index;
   /**
-   * True for the initial members in a new log, and for a member that will become a voter. In a proposal, also for a
-   * witness whose host has answered (nodehost/raft/reconfig.ts).
+   * True for the initial members in a new log, and for a non-voting member that the leader will promote to a voter. In
+   * a proposal, it is also true for a witness whose host has responded (nodehost/raft/reconfig.ts).
    */
   readonly bootstrap: boolean;
 }
 
-/** Shared by all memberships without such members, because a host may have tens of thousands of memberships. */
+/**
+ * An empty member list that all memberships share to save memory, because a host may have tens of thousands of them.
+ */
 export const NO_MEMBERS: ReadonlyMap<ReplicaId, Target> = new Map();
 export const NO_REMOVED: ReadonlySet<ReplicaId> = new Set();
 
@@ -67,7 +69,7 @@ export function emptyMembership(): Membership {
   };
 }
 
-/** Targets are compared without surrounding blanks and in lower case: "Host:1 " equals "host:1". */
+/** Returns the form in which targets are compared: trimmed and in lower case, so that "Host:1 " equals "host:1". */
 export function normalizedTarget(target: Target): Target {
   return target.trim().toLowerCase();
 }

@@ -1,27 +1,39 @@
 /**
  * What hosts tell the masters about objects. The encoding is in proto/object-reports.proto.
  *
- * Invariant: a report holds no state, no arguments and no error text, and keys only if the operator of the host allows
- * it. The dashboard shows all of it without a login.
+ * Invariant: a report contains no state, no arguments and no error text, and contains keys only if the operator of the
+ * host allows it. The reason is that the dashboard shows the whole report without a login.
  */
 import type { ShardId } from "./ids.js";
 
-/** Upper bounds of the buckets of durations, in milliseconds. One more bucket has the rest. Part of the protocol. */
+/**
+ * Upper bounds of the histogram buckets for durations, in milliseconds. One more bucket counts all longer durations.
+ * The bounds are part of the protocol.
+ */
 export const DURATION_BOUNDS_MS: readonly number[] = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 1_000, 5_000];
 
-/** How a run ends: it returns, throws a `Refusal`, throws anything else, or has a wrong caller or wrong arguments. */
+/**
+ * How the run of a method ends. In this order: it returns, it throws a `Refusal`, it throws anything else, or it is
+ * rejected because of its caller or its arguments.
+ */
 export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as const;
 
-/** A host has at most this many rows of each kind, in reports and in metrics. Further ones are added up as `OTHER`. */
+/**
+ * Maximum number of rows of each kind that a host has in its reports and metrics. Further rows are summed up in one row
+ * named `OTHER`.
+ */
 export const OBJECT_ROWS_MAX = 500;
-/** No type can have this name. */
+/** The name of the row that sums up all rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
 export const OTHER = "(other)";
 export const REPORTED_KEYSPACES_MAX = 256;
 
-/** Speed of the time of a shard that is ahead of the hosts, relative to real time. */
+/**
+ * While a shard's clock is ahead of the hosts' clocks, it advances at this fraction of real time, so that they catch
+ * up.
+ */
 export const AHEAD_RATE = 0.9;
 
-/** The budgets of a shard, with what they hold. */
+/** The size budgets of a shard, each with a description of what counts against it. */
 export const SHARD_BUDGETS = {
   answers: "stored answers",
   inbox: "messages that wait to run",
@@ -31,35 +43,38 @@ export const SHARD_BUDGETS = {
 } as const;
 export type ShardBudget = keyof typeof SHARD_BUDGETS;
 
-/** A command or query, or "alarm". */
+/** Identifies a method by its object type and name. `method` is a command, a query, or "alarm". */
 export interface MethodName {
   readonly type: string;
   readonly method: string;
 }
 
-/** Runs of one method. */
+/** Statistics of the runs of one method. */
 export interface RunCounts {
-  /** In the order of `RUN_OUTCOMES`. */
+  /** The number of runs with each outcome, in the order of `RUN_OUTCOMES`. */
   readonly outcomes: number[];
-  /** By `DURATION_BOUNDS_MS`, not cumulative. */
+  /** The number of runs in each bucket of `DURATION_BOUNDS_MS`. The counts are not cumulative. */
   readonly durations: number[];
 }
 
 /** Alarms or messages of one method whose last run has thrown. */
 export interface FailingCounts {
   count: number;
-  /** The number of them that have crashed hosts, and are not retried automatically. */
+  /** How many of these tasks have crashed hosts, and so are not retried automatically. */
   stopped: number;
 }
 
-/** An object with many runs. The count is a lower bound. */
+/** An object whose methods run often. `runs` is a lower bound. */
 export interface HotKey {
   readonly type: string;
   readonly key: string;
   readonly runs: number;
 }
 
-/** One keyspace on one host. Runs are those of all its replicas; everything else is about the shards that it leads. */
+/**
+ * The statistics of one keyspace on one host. Runs are counted over all of the host's replicas, and all other figures
+ * only over the shards that the host leads.
+ */
 export interface KeyspaceReport {
   readonly keyspace: string;
   /** Number of shards that the host leads. */
@@ -77,11 +92,13 @@ export interface KeyspaceReport {
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
   readonly waitingMs: number;
   readonly waitingShardId: ShardId;
-  /** The shard whose time is furthest ahead of the hosts. Absent if none is notably ahead. */
+  /** The shard whose clock is furthest ahead of the hosts' clocks. Absent if no shard is notably ahead. */
   readonly ahead?: { readonly shardId: ShardId; readonly ms: number };
-  /** Objects that are refused because a newer version has changed them. Absent if there are none. */
+  /** Number of objects that refuse calls because a newer version has changed them. Absent if there are none. */
   readonly newer?: number;
-  /** The fullest budget of any shard: a key of `SHARD_BUDGETS`, or of a later version. */
+  /**
+   * The name of the fullest budget of any shard: a key of `SHARD_BUDGETS`, or a name that a later version has added.
+   */
   readonly budget: string;
   readonly budgetPercent: number;
   readonly budgetShardId: ShardId;
@@ -96,7 +113,9 @@ export interface KeyspaceReport {
 /** The objects of a keyspace as the masters see them, from the last reports of the hosts. */
 export interface KeyspaceSummary {
   readonly name: string;
-  /** Number of its shards, and of those that the figures cover. Hosts of version 0.2 report nothing. */
+  /**
+   * The number of the keyspace's shards, and how many of them the figures cover. Hosts of version 0.2 report nothing.
+   */
   readonly shards: number;
   readonly shardsReported: number;
   readonly objects: number;
@@ -106,7 +125,7 @@ export interface KeyspaceSummary {
   readonly problems: readonly string[];
 }
 
-/** Counts without any run. */
+/** Returns counts that are all zero. */
 export function noRuns(): RunCounts {
   return { outcomes: RUN_OUTCOMES.map(() => 0), durations: new Array<number>(DURATION_BOUNDS_MS.length + 1).fill(0) };
 }

@@ -4,8 +4,9 @@
 export type Compression = "none" | "snappy";
 
 /**
- * Settings of a replica. They are stored with it: a restart by name uses the values of its first start. Only the ids
- * are required. An invalid value fails with DL_ERR_INVALID_CONFIG, which names the field and the valid values.
+ * Settings of a replica. They are stored with the replica, so a restart that only names the replica uses the values of
+ * its first start. Only the ids are required. An invalid value fails with DL_ERR_INVALID_CONFIG, which names the field
+ * and the valid values.
  */
 export interface ReplicaConfig {
   /** Id of the shard (the Raft group), from 1. */
@@ -16,13 +17,16 @@ export interface ReplicaConfig {
    * Election timeout T, in ticks of the host's rttMs: a follower campaigns after T … 2T without a leader. Default 10.
    */
   readonly electionTicks?: number;
-  /** Ticks between heartbeats. Members that receive entries get fewer of them. Default 1. */
+  /** Ticks between heartbeats. Members that are receiving entries get fewer heartbeats. Default 1. */
   readonly heartbeatTicks?: number;
-  /** Before a campaign, asks the voters whether it could succeed (pre-vote). Members may differ in it. Default true. */
+  /**
+   * Before a campaign, asks the voters whether it could succeed (pre-vote). Members may use different values. Default
+   * true.
+   */
   readonly preVote?: boolean;
   /**
    * A leader without contact to a quorum steps down after an election timeout. If false, it stays leader and only sends
-   * rare heartbeats. Members may differ in it. Default true.
+   * rare heartbeats. Members may use different values. Default true.
    */
   readonly checkQuorum?: boolean;
   /**
@@ -33,8 +37,8 @@ export interface ReplicaConfig {
   /**
    * Ticks without a request after which a shard quiesces. The default is short enough that the shard quiesces before a
    * write needs a heartbeat: a third of `electionTicks`, minus `heartbeatTicks`. With `leaseRead`, the first read after
-   * quiescing needs a round of messages, so the default is half of `electionTicks`; use a higher value if reads are
-   * rare.
+   * quiescing needs a round trip to the followers, so the default is half of `electionTicks`; use a higher value if
+   * reads are rare.
    */
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
@@ -58,10 +62,13 @@ export interface ReplicaConfig {
   readonly orderedConfigChange?: boolean;
   /**
    * Compression of the entries that are proposed through this replica. They stay compressed in memory, on the network
-   * and in every log until they are applied. Members may differ in it. Default "none".
+   * and in every log until they are applied. Members may use different values. Default "none".
    */
   readonly entryCompression?: Compression;
-  /** Start as a non-voting member. Informative: the membership decides. Default false. */
+  /**
+   * Starts the replica as a non-voting member. This is only informative: the membership decides the role. Default
+   * false.
+   */
   readonly isNonVoting?: boolean;
   /**
    * Makes this replica a witness: it votes and acknowledges entries, but holds no data, has no state machine and never
@@ -69,18 +76,18 @@ export interface ReplicaConfig {
    */
   readonly isWitness?: boolean;
   /**
-   * Linearizable reads with a leader lease, without a round of messages (nodehost/raft/lease.ts). Requires
-   * `checkQuorum`, the same `electionTicks` on all members, clocks that keep `clockDriftRatio`, and machines that are
-   * never suspended. Members without it do not count towards a lease. To turn it off, or to lower `electionTicks`, keep
-   * each replica stopped for an election timeout. Default false.
+   * Serves linearizable reads under a leader lease, without a round trip to the followers (nodehost/raft/lease.ts). It
+   * requires `checkQuorum`, the same `electionTicks` on all members, clocks whose drift stays within `clockDriftRatio`,
+   * and servers that are never suspended. Members without this setting do not count towards a lease. To turn it off, or
+   * to lower `electionTicks`, keep each replica stopped for an election timeout. Default false.
    */
   readonly leaseRead?: boolean;
   /** Maximum relative error of a member's clock rate: 0.01 = 1 %. At most 0.3. Default 0.01. */
   readonly clockDriftRatio?: number;
   /**
    * Limit in bytes for the entries in memory that are not yet both applied and durable. If the leader or a voter
-   * exceeds it, proposals fail with DL_ERR_SYSTEM_BUSY until 70 % of the limit is reached. 0 = only the general limit
-   * of 128 MiB per replica. Default 0.
+   * exceeds it, proposals fail with DL_ERR_SYSTEM_BUSY until the size has dropped to 70 % of the limit. 0 = only the
+   * general limit of 128 MiB per replica. Default 0.
    */
   readonly maxInMemLogBytes?: number;
   /**
@@ -94,25 +101,32 @@ export interface ReplicaConfig {
    */
   readonly strictReconfig?: boolean;
   /**
-   * While this replica leads, promotes every non-voting member that has caught up. Default: off. Not for managed
-   * shards.
+   * While this replica leads, promotes every non-voting member that has caught up. Default: off. Not for shards that
+   * the masters manage.
    */
   readonly autoPromote?: AutoPromote;
-  /** A master manages the members of the shard. The host sets this for replicas that a master starts. Default false. */
+  /**
+   * True if the masters manage the members of the shard. The host sets this for replicas that a master starts. Default
+   * false.
+   */
   readonly managed?: boolean;
   /**
-   * At the first start of an initial member: take part without asking the other members whether this replica ran
-   * before. Only for a replica that certainly never ran: if it did, on a disk that is lost, it may vote twice. Default
-   * false.
+   * At the first start of an initial member, skips asking the other members whether this replica has run before. Use it
+   * only for a replica that has certainly never run. A replica that has run on a disk that is now lost could vote twice
+   * in one term. Default false.
    */
   readonly assumeNew?: boolean;
 }
 
 /** Conditions for the automatic promotion of a non-voting member. */
 export interface AutoPromote {
-  /** Highest lag behind the leader at the end of a round, in entries. Default 100. */
+  /**
+   * Highest lag behind the leader, in entries, that the member may have at the end of a catch-up round. Default 100.
+   */
   readonly maxLagEntries?: number;
-  /** Consecutive rounds in which the member must keep up, each within an election timeout. Default 3. */
+  /**
+   * Number of consecutive catch-up rounds in which the member must keep up, each within an election timeout. Default 3.
+   */
   readonly rounds?: number;
   /** Time after which the leader gives up. The next leader tries again. Default 600,000. */
   readonly timeoutMs?: number;

@@ -1,6 +1,6 @@
 /**
- * Decides whether two rows of reports differ in a way that matters for planning. Hosts omit other changes from deltas,
- * and masters check a shard again only if its rows differ in this way.
+ * Decides whether two reported statuses (rows) of a replica differ in a way that matters for planning. Hosts leave all
+ * other changes out of their delta reports, and masters check a shard again only if its rows differ in this way.
  */
 import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 
@@ -11,8 +11,9 @@ import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 const CLOSE_ENTRIES = 500;
 
 /**
- * True if only log positions have advanced, every member follows closely, and the leader has heard all of them within
- * `heardMs`, one report interval. A lagging or silent member makes every row count as different.
+ * True if two statuses of a replica differ only in their log positions, every member follows closely, and the leader
+ * has heard from every member within `heardMs`, which is one report interval. While a member lags or is silent, no two
+ * statuses count as equivalent.
  */
 export function isEquivalentRow(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
   return (
@@ -69,7 +70,10 @@ export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): b
   );
 }
 
-/** Without a leader, the ends of the logs decide which replica could continue alone. */
+/**
+ * True if the replica has a leader, or if the end of its log is unchanged. The end of the log matters only without a
+ * leader, when it decides which replica could continue alone.
+ */
 function isSameEnd(was: ClusterInfo, row: ClusterInfo): boolean {
   return row.leaderId !== 0 || (was.logEnd?.index === row.logEnd?.index && was.logEnd?.term === row.logEnd?.term);
 }
@@ -96,7 +100,10 @@ export function followsClosely({ commit }: ClusterInfo, { match, behindMs }: Mem
 /** A connection that is not established after this time counts as failing, even without an error. */
 const CONNECT_MS = 1_000;
 
-/** True if the host has only just begun to connect to this peer, so that the contact is no evidence against either. */
+/**
+ * True if the host has only just begun to connect to this peer, so that the missing connection is not yet evidence that
+ * either host has failed.
+ */
 export function isConnecting({ connected, failingMs, why }: PeerContact): boolean {
   return !connected && why === "" && failingMs < CONNECT_MS;
 }

@@ -1,7 +1,7 @@
 /**
- * Checksums with which masters detect that a change in a host's reports was lost. Rows fall into 64 buckets by shard.
- * Each bucket has the sum of its rows' hashes, so a changed row costs one subtraction and one addition. Not
- * cryptographic.
+ * Checksums with which the masters detect that a change in a host's reports was lost. A report has one row per replica,
+ * and the rows are divided into 64 buckets by shard id. A bucket's checksum is the sum of its rows' hashes, so a
+ * changed row costs one subtraction and one addition. The hashes are not cryptographic.
  */
 import type { ClusterInfo, LogInfo } from "./control.js";
 import type { ShardId } from "./ids.js";
@@ -22,7 +22,10 @@ function mix(hash: number, value: number): number {
   return (mixed << 13) | (mixed >>> 19);
 }
 
-/** Returns a hash from 0 to 2^32 − 1. Strings count only as empty or not, because the codec may truncate them. */
+/**
+ * Returns a hash of the row, from 0 to 2^32 − 1. Of a string field, only whether it is empty is hashed, because the
+ * codec may truncate strings.
+ */
 function rowHash(row: ClusterInfo): number {
   const flags =
     (row.isLeader ? 1 : 0) |
@@ -39,7 +42,7 @@ function rowHash(row: ClusterInfo): number {
   return hash >>> 0;
 }
 
-/** The sums of one host's rows. */
+/** The bucket checksums of one host's report. */
 export class ReportSums {
   readonly #sums = new Uint32Array(REPORT_BUCKETS);
 
@@ -57,7 +60,7 @@ export class ReportSums {
     return [...this.#sums];
   }
 
-  /** Buckets whose sums differ. */
+  /** Returns the numbers of the buckets whose checksums differ from `sums`. */
   differing(sums: readonly number[]): number[] {
     const found: number[] = [];
     for (let bucket = 0; bucket < REPORT_BUCKETS; bucket++) {
@@ -67,7 +70,7 @@ export class ReportSums {
   }
 }
 
-/** Sum over the list of stored replicas, independent of their order. From 0 to 2^32 − 1. */
+/** Returns a checksum of the list of replicas with data on a host, from 0 to 2^32 − 1. Their order does not matter. */
 export function logSumOf(logInfo: readonly LogInfo[]): number {
   let sum = 0;
   for (const { shardId, replicaId } of logInfo) sum = (sum + (mix(mix(1, shardId), replicaId) >>> 0)) >>> 0;

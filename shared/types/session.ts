@@ -1,16 +1,18 @@
 /**
- * Client sessions as entries and clients carry them. Special series numbers register and unregister a session; the
- * format is in docs/internals/formats.md.
+ * Client sessions in the form in which log entries and clients carry them. A series id numbers the proposals of a
+ * session. Special series ids register and unregister a session; the format is in docs/internals/formats.md.
  */
 import type { ShardId } from "./ids.js";
 
-/** No session: a retry after an unknown outcome may be applied twice. */
+/**
+ * The series id of a proposal without a session. If it is retried after an unknown outcome, it may be applied twice.
+ */
 export const SERIES_NONE = 0;
-/** Highest series of a proposal. */
+/** The highest series id of an ordinary proposal. */
 export const SERIES_MAX: number = Number.MAX_SAFE_INTEGER - 2;
-/** Opens the session, with an empty command. 2^53 − 2. */
+/** The series id (2^53 − 2) of the entry that opens a session. Its command is empty. */
 export const SERIES_REGISTER: number = Number.MAX_SAFE_INTEGER - 1;
-/** Closes the session, with an empty command. 2^53 − 1. */
+/** The series id (2^53 − 1) of the entry that closes a session. Its command is empty. */
 export const SERIES_UNREGISTER: number = Number.MAX_SAFE_INTEGER;
 
 /** Client id of entries without a session. */
@@ -26,9 +28,9 @@ export interface SessionState {
   readonly shardId: ShardId;
   /** 16 hexadecimal digits. */
   readonly clientId: string;
-  /** Series of the proposal that the session is sent with. */
+  /** The sequence number, within the session, of the proposal that this value is sent with. */
   readonly seriesId: number;
-  /** Highest series whose result the client has received: seriesId − 1. */
+  /** The highest series id whose result the client has received, which is seriesId − 1. */
   readonly respondedTo: number;
 }
 

@@ -1,7 +1,7 @@
 /**
  * Where the replicas of a keyspace keep their objects. A host offers each app of objects a second time, under a name
  * with a suffix, for shards on disk. So masters place, back up and repair such shards like those of any other app, and
- * never choose a host whose version lacks the storage.
+ * never choose a host whose version does not support storage on disk.
  */
 import { OpError } from "../errors.js";
 
@@ -13,16 +13,16 @@ const DISK_SUFFIX = ":disk";
 /** The property in which an app keeps the factory of its on-disk state machines. */
 export const CREATE_ON_DISK = Symbol.for("drumline.createOnDisk");
 
-/** The method of an object shard, and of `kv-disk`, that estimates the size of its data. */
+/** The key of a method that estimates the size of a state machine's data. Object shards and `kv-disk` have it. */
 export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
 
 /**
- * A method of Drumline's own state machines that returns the cost of replaying all commands applied so far. The cost is
- * expressed as the size of a snapshot that would take equally long to load.
+ * The key of a method of the built-in state machines that returns the cost of replaying all commands applied so far.
+ * The cost is expressed as the size of a snapshot that would take equally long to load.
  */
 export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
 
-/** A method of Drumline's own on-disk state machines that verifies the checksums of all their records. */
+/** The key of a method of the built-in on-disk state machines that verifies the checksums of all their records. */
 export const CHECK_DATA = Symbol.for("drumline.checkData");
 
 export interface SizedMachine {
@@ -34,13 +34,16 @@ export function storageOf(app: string): ObjectStorage {
   return app.endsWith(DISK_SUFFIX) ? "disk" : "memory";
 }
 
-/** Undefined stays undefined. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Validates the option `storage`, which may be undefined. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkStorage(storage: unknown): ObjectStorage | undefined {
   if (storage === undefined || storage === "memory" || storage === "disk") return storage;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `storage is ${JSON.stringify(storage)}, expected disk or memory`);
 }
 
-/** The name of the app for this storage; without one, the name as it is. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Returns the app name for the given storage, by adding or removing the suffix ":disk". If `storage` is undefined, the
+ * name is unchanged. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function appWith(app: string, storage: unknown): string {
   if (checkStorage(storage) === undefined) return app;
   if (storage === storageOf(app)) return app;

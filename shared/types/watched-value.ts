@@ -5,7 +5,7 @@ import type { Index } from "./ids.js";
 export interface WatchedValue<Value> {
   /** The answer to the query. */
   readonly value: Value;
-  /** Log index: the value includes every command up to it. */
+  /** The log index up to which the value includes every command. */
   readonly index: Index;
 }
 
