@@ -1,17 +1,20 @@
 /**
  * Limits the memory of a process for gRPC calls: their requests, and answers that clients have not received yet.
  *
- * A connection may use as much memory as is still free. So if some clients do not read their answers, only their calls
- * are refused, and part of the memory stays free for others. Each connection may always use a small minimum.
+ * One connection may use at most as much memory as remains free in the whole process. So if some clients do not read
+ * their answers, only their calls are refused, and part of the memory stays free for others. Each connection may always
+ * use a small minimum.
  */
 
 import { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
 import { LIMITS } from "../limits.js";
 
-/** Size of the answers that are looked up in one turn of the event loop. Larger turns would delay Raft messages. */
+/**
+ * Total size of the query answers that are produced in one iteration of the event loop. More would delay Raft messages.
+ */
 const TURN_BYTES = 1024 * 1024;
-/** Answers up to this size are never dropped. The limits of open calls bound their memory. */
+/** Answers up to this size are never dropped, because the limit on the number of open calls bounds their memory. */
 const SMALL_BYTES = 1024;
 
 /** Memory use of the open calls of one connection. */
@@ -19,7 +22,10 @@ interface Connection {
   bytes: number;
   /** Part of `bytes`: answers that the client has not received yet. */
   answers: number;
-  /** Size of the last refused answer. Until there is memory for it, further lookups are refused before they run. */
+  /**
+   * Size of the last answer that was refused. Until there is memory for that size, further queries are refused before
+   * they run.
+   */
   refused: number;
 }
 
@@ -31,7 +37,7 @@ export class CallMemory {
   #turnBytes = 0;
   #nextTurn: Promise<void> | undefined;
 
-  /** `soon` is `Timers.soon`. Without it, lookups are not spread over several turns of the event loop. */
+  /** `soon` is `Timers.soon`. Without it, queries are not spread over several iterations of the event loop. */
   constructor(soon?: (call: () => void) => void, bytesMax: number = LIMITS.callBytesMax) {
     this.#soon = soon;
     this.#bytesMax = bytesMax;
@@ -45,18 +51,21 @@ export class CallMemory {
     return this.#connectionOf(key).answers;
   }
 
-  /** Begins a call. Must be ended when the client has received the answer, or no longer waits for it. */
+  /**
+   * Starts the accounting for a call on the connection `key`. Call `end` on the result when the client has received the
+   * answer, or no longer waits for it.
+   */
   begin(key: object): CallBytes {
     return new CallBytes(this, this.#connectionOf(key));
   }
 
-  /** For CallBytes only. */
+  /** Adds to the memory use of a connection and of the process. Only CallBytes may call this. */
   add(connection: Connection, bytes: number): void {
     connection.bytes += bytes;
     this.#bytes += bytes;
   }
 
-  /** For CallBytes only. Throws DL_ERR_SYSTEM_BUSY if the connection may not use `bytes` more. */
+  /** Throws DL_ERR_SYSTEM_BUSY if the connection may not use `bytes` more. Only CallBytes may call this. */
   check(connection: Connection, bytes: number): void {
     const limit = Math.max(LIMITS.connectionCallBytesMin, this.#bytesMax - this.#bytes);
     const needed = connection.bytes + bytes;
@@ -66,20 +75,26 @@ export class CallMemory {
   }
 
   /**
-   * For CallBytes only. True if the connection's unread answers already exceed its share. The new answer of `bytes`
-   * counts only when all memory is used, because dropping a finished answer is worse than refusing a call.
+   * True if the connection's unread answers already exceed its share of the memory. The new answer of `bytes` counts
+   * only when all memory is used, because dropping a finished answer is worse than refusing a call. Only CallBytes may
+   * call this.
    */
   isFull(connection: Connection, bytes: number): boolean {
     const free = this.#bytesMax - this.#bytes;
     return connection.answers + (free < 0 ? bytes : 0) > Math.max(LIMITS.connectionCallBytesMin, free);
   }
 
-  /** For CallBytes only. Resolves when the next lookup may run; undefined if it may run immediately. */
+  /**
+   * A promise that resolves when the next query may run, or undefined if it may run now. Only CallBytes may use this.
+   */
   get nextTurn(): Promise<void> | undefined {
     return this.#nextTurn;
   }
 
-  /** For CallBytes only. Counts the size of an answer that was looked up. */
+  /**
+   * Counts a query's answer against `TURN_BYTES`, and delays further queries once that is reached. Only CallBytes may
+   * call this.
+   */
   onLookup(bytes: number): void {
     this.#turnBytes += bytes;
     const soon = this.#soon;
@@ -115,7 +130,7 @@ export class CallBytes {
     this.#connection = connection;
   }
 
-  /** Begins another call on the same connection, for calls within a call stream. */
+  /** Starts the accounting for another call on the same connection. It is used for the calls within one stream. */
   sibling(): CallBytes {
     return new CallBytes(this.#memory, this.#connection);
   }
@@ -124,7 +139,7 @@ export class CallBytes {
     return this.#isEnded;
   }
 
-  /** Adds received bytes of the request. Throws DL_ERR_SYSTEM_BUSY. */
+  /** Counts received bytes of the request. Throws DL_ERR_SYSTEM_BUSY if the connection has no memory for them. */
   takeRequest(bytes: number): void {
     if (this.#isEnded) return;
     this.#memory.check(this.#connection, bytes);
@@ -133,11 +148,13 @@ export class CallBytes {
   }
 
   /**
-   * Runs `find` and counts its result immediately, so that several lookups do not all use the same free memory. Throws
-   * DL_ERR_SYSTEM_BUSY if there is no memory for the answer, and DL_ERR_CANCELED if the caller no longer waits.
+   * Runs the query `find` and counts its result immediately, so that several queries do not all rely on the same free
+   * memory. Throws DL_ERR_SYSTEM_BUSY if there is no memory for the answer, and DL_ERR_CANCELED if the caller no longer
+   * waits.
    */
   async lookUp<T>(find: () => T | Promise<T>, sizeOf: (answer: T) => number = lengthOf): Promise<T> {
-    // Several lookups may wait here, and the first one that continues may use up the new turn, so check again.
+    // Check again after waiting: several queries may wait here, and the first to continue may use up the budget of the
+    // new event loop iteration.
     while (this.#memory.nextTurn !== undefined) await this.#memory.nextTurn;
     this.beginLookUp();
     const found = find();
@@ -146,19 +163,25 @@ export class CallBytes {
     return answer;
   }
 
-  /** The first step of `lookUp`, for callers with many lookups: await this until it is undefined. */
+  /**
+   * For callers that run the steps of `lookUp` themselves for many queries: await this until it is undefined, then call
+   * `beginLookUp` and `endLookUp` around each query.
+   */
   get nextTurn(): Promise<void> | undefined {
     return this.#memory.nextTurn;
   }
 
-  /** Throws like `lookUp` if the query must not run. */
+  /** Call this before running a query. It throws the same errors as `lookUp` if the query must not run. */
   beginLookUp(): void {
     if (this.#isEnded) throw new OpError("DL_ERR_CANCELED", "the caller gave up, or its deadline has passed");
     const connection = this.#connection;
     if (connection.bytes > LIMITS.connectionCallBytesMin) this.#memory.check(connection, connection.refused);
   }
 
-  /** Counts the answer that was found. Throws like `admit`. */
+  /**
+   * Call this after running a query, with the size of its answer. Throws DL_ERR_SYSTEM_BUSY if there is no memory for
+   * it.
+   */
   endLookUp(bytes: number): void {
     this.#memory.onLookup(bytes);
     this.admit(bytes);
@@ -175,7 +198,7 @@ export class CallBytes {
 
   /**
    * Counts the answer of a call that has run. Throws DL_ERR_SYSTEM_BUSY, outcome `unknown`, if the answer must be
-   * dropped because the client does not read. An answer that was admitted is never dropped.
+   * dropped because the client does not read. An answer that `admit` has already counted is never dropped.
    */
   takeAnswer(bytes: number): void {
     if (this.#answer === 0 && bytes > SMALL_BYTES && this.#memory.isFull(this.#connection, bytes)) {

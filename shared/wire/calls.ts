@@ -17,10 +17,10 @@ export type CallsRequestSent = drumline.v1.CallsRequest.$Properties;
 export type CallsReplySent = drumline.v1.CallsReply.$Properties;
 export type AnswerSent = drumline.v1.Answer.$Properties;
 
-/** Metadata key with the id of the deployment that the caller means. */
+/** Metadata key with the id of the deployment that the caller intends to reach. */
 export const DEPLOYMENT_KEY = "drumline-deployment";
 
-/** Bytes of the commands, the query or the arguments. */
+/** Returns the payload size of a call: the bytes of its commands, its query or its arguments. */
 export function bytesOf({
   propose,
   proposeBatch,
@@ -35,7 +35,7 @@ export function bytesOf({
   return (propose?.command?.length ?? 0) + (read?.query?.length ?? 0) + (objectCall?.args?.length ?? 0);
 }
 
-/** Number of slots that a call occupies in the window of open calls: one, or one per command of a batch or block. */
+/** Returns how much a call counts against the limit of open calls: 1, or 1 per command of a batch or block. */
 export function weightOf({ proposeBatch, objectBlock }: Omit<CallSent, "id">): number {
   if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);

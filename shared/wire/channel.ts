@@ -2,7 +2,7 @@
 import { type Client, connectivityState } from "@grpc/grpc-js";
 import { LIMITS } from "../limits.js";
 
-/** Options of servers and channels. The limits must exceed the largest command. */
+/** Options for both gRPC servers and client channels. The size limits must exceed the size of the largest command. */
 export const GRPC_OPTIONS = {
   "grpc.max_receive_message_length": LIMITS.frameBytesMax,
   "grpc.max_send_message_length": LIMITS.frameBytesMax,
@@ -23,13 +23,14 @@ export const CHANNEL_OPTIONS = {
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 500,
   "grpc.dns_min_time_between_resolutions_ms": 1_000,
-  // Each client has its own connection, so that they do not fail together.
+  // Gives each client its own connection, so that the clients of one process do not fail together.
   "grpc.use_local_subchannel_pool": 1,
 } as const;
 
 /**
- * Waits for a connection. Returns `silent` if it is neither established nor refused within `timeoutMs`, for example
- * because the machine is down. Without this, a call would wait until its own deadline.
+ * Waits for the client's connection, and returns "ready" or "refused". Returns "silent" if neither happens within
+ * `timeoutMs`, for example because the machine is down. Without this function, a call to such a machine would wait
+ * until its own deadline.
  */
 export async function connect(client: Client, timeoutMs: number): Promise<"ready" | "refused" | "silent"> {
   const channel = client.getChannel();

@@ -36,8 +36,8 @@ export function optionalName(value: Maybe<string>, what: string): string {
 }
 
 /**
- * Free text; "" if absent. It may quote an application's exception, and masters put it into sentences for terminals, so
- * its control characters are escaped.
+ * Validates free text, and returns "" if it is absent. Control characters are escaped, because the text may quote an
+ * application's exception, and masters include it in messages that are shown in terminals.
  */
 export function text(value: Maybe<string>, what: string): string {
   return value ? cut(escaped(bounded(value, LIMITS.wireTextCharsMax, what))) : "";

@@ -14,7 +14,7 @@ const REPLY_SUBJECT = /^drumline\.discover\.[0-9a-f]{16}$/;
 export interface DiscoverRequest {
   readonly hostId: string;
   readonly replyTo: string;
-  /** False: only the leading master answers. */
+  /** True if any master may answer. If false, only the leading master answers. */
   readonly anyMaster: boolean;
 }
 
@@ -23,7 +23,7 @@ export function encodeDiscoverRequest(hostId: string, replyTo: string, anyMaster
 }
 
 /**
- * Returns the subject for the answer. Only accepts the reply subjects of discovery, so that nobody can make a master
+ * Decodes a discovery request. Its `replyTo` must be a discovery reply subject, so that nobody can make a master
  * publish to other subjects.
  */
 export function decodeDiscoverRequest(bytes: Uint8Array): DiscoverRequest {
@@ -40,7 +40,7 @@ export interface DiscoverReply {
   readonly deploymentId: number;
   /** Addresses of the masters' gRPC API. */
   readonly masters: readonly string[];
-  /** False if the host must send a full report. */
+  /** True if the master accepts delta reports. If false, the host must send a full report. */
   readonly takesDeltas: boolean;
 }
 

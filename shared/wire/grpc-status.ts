@@ -62,8 +62,8 @@ const STATUS: Partial<Record<ErrorCode, status>> = {
 };
 
 /**
- * Limits of the complete error and of the status message. On the wire, in base64 and percent-encoding, they stay below
- * 8 KiB together. Clients based on gRPC's C core randomly refuse larger headers.
+ * Size limits for the error's detail in the trailer, and for the gRPC status message. After base64 and
+ * percent-encoding, the two stay below 8 KiB together. Clients based on gRPC's C core randomly refuse larger headers.
  */
 const DETAIL_BYTES_MAX = 4_096;
 const STATUS_TEXT_BYTES_MAX = 512;
@@ -85,7 +85,7 @@ export function errorToWire(error: unknown) {
   return { code, outcome, retryable, detail: cutBytes(detailOf(opError), DETAIL_BYTES_MAX), hint, reason, lateMs };
 }
 
-/** Like `cut`, but limits the size in UTF-8. */
+/** Truncates a string to `bytesMax` bytes of UTF-8, and marks the truncation with "…". */
 function cutBytes(text: string, bytesMax: number): string {
   const BYTES_PER_UNIT_MAX = 3;
   if (text.length * BYTES_PER_UNIT_MAX <= bytesMax || Buffer.byteLength(text) <= bytesMax) return text.toWellFormed();
@@ -94,7 +94,10 @@ function cutBytes(text: string, bytesMax: number): string {
   return `${bytes.toString().replace(/\uFFFD$/, "")}…`;
 }
 
-/** The message of an unexpected error stays in this process, because it may contain anything. */
+/**
+ * Converts any thrown value to an OpError. The message of an unexpected error is not passed on, because it may contain
+ * anything.
+ */
 function toOpError(error: unknown): OpError {
   if (isOpError(error)) return error;
   if (error instanceof MalformedError) return new OpError("DL_ERR_MALFORMED", error.message);
@@ -133,19 +136,19 @@ function fieldsFrom(reason: string, lateMs: number): ErrorFields {
 
 /** Returns the same error with another outcome. */
 export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
-  // DL_ERR_ABORTED tells the caller that nothing happened.
+  // DL_ERR_ABORTED tells the caller that nothing happened, so it must become DL_ERR_CANCELED if the outcome is unknown.
   if (error.code === "DL_ERR_ABORTED" && outcome === "unknown") return new OpError("DL_ERR_CANCELED");
   return error.outcome === outcome ? error : copyError(error, { outcome });
 }
 
 /**
- * grpc-js reports most stream resets with the status of an internal failure or of its size limit, and drops their
- * HTTP/2 code. Only these messages identify them. `package.json` pins the version, and `client.test.ts` fails if they
- * change.
+ * Matches the messages of grpc-js for a reset stream. grpc-js reports most resets with the status of an internal
+ * failure or of an exceeded size limit, and drops their HTTP/2 code, so only these messages identify them.
+ * `package.json` pins the version, and `client.test.ts` fails if the messages change.
  */
 const RESET = /^(Received RST_STREAM|Bandwidth exhausted)/;
 
-/** Converts errors without a trailer: of the connection, the deadline, or a server that is not Drumline. */
+/** Converts an error that has no Drumline trailer: a failed connection, a missed deadline, or a non-Drumline server. */
 function withoutTrailer(error: ServiceError): OpError {
   const options = { cause: error };
   // A proxy may reset a stream, and Node reports some closed sockets in this way.
@@ -167,8 +170,8 @@ function withoutTrailer(error: ServiceError): OpError {
 }
 
 /**
- * gRPC's own size limit. It may apply to a request that has not reached its handler, or to the answer of a handler that
- * has already run.
+ * Converts the error for gRPC's own message size limit. The limit may have hit a request, which then has not reached
+ * its handler, or the answer of a handler that has already run.
  */
 function tooBig(error: ServiceError): OpError {
   const isAnswer = error.details.startsWith("Sent message");
@@ -181,7 +184,7 @@ function tooBig(error: ServiceError): OpError {
 const ENDED_AT_ONCE =
   "it closed the connection immediately: it may require TLS, or be a Raft port (the API is one port above)";
 
-/** grpc-js describes the reason of a failed connection only in its message. */
+/** Converts the error of a failed connection. It parses the message, because grpc-js gives the reason nowhere else. */
 function notConnected(error: ServiceError): OpError {
   const why = error.details.replace(/^No connection established\. Last error: (Error: )?|\s*Resolution note:\s*$/g, "");
   const options = { cause: error };

@@ -20,7 +20,10 @@ export { ERROR_TRAILER, errorFromWire, errorToWire, errorWithOutcome, opErrorOf,
 
 const v1 = drumline.v1;
 
-/** A method. In `Sent` types all fields are optional; in `Got` types all numbers and strings are present. */
+/**
+ * Describes a gRPC method. `Sent` types are for encoding, and all their fields are optional. `Got` types are the
+ * decoded form, in which all numbers and strings are present.
+ */
 export interface Method<RequestSent, RequestGot, ReplySent, ReplyGot, Stream extends boolean = boolean> {
   readonly path: string;
   readonly requestStream: false;
@@ -53,7 +56,7 @@ function codecs<A, B, C, D>({ request, reply }: Kind<A, B, C, D>) {
   return {
     requestSerialize: (value: A) => bufferOf(request.encode(value).finish()),
     requestDeserialize: (bytes: Buffer) => decodeMessage(request, bytes),
-    // `serve` passes answers that are already encoded.
+    // `serve` encodes answers itself in order to measure them, so a Buffer is passed through.
     responseSerialize: (value: C) => (Buffer.isBuffer(value) ? value : bufferOf(reply.encode(value).finish())),
     responseDeserialize: (bytes: Buffer) => decodeMessage(reply, bytes),
   };
@@ -186,7 +189,7 @@ export interface CallContext {
   /** Aborts when the caller cancels, or when its deadline has passed. */
   readonly signal: AbortSignal;
   readonly metadata: Metadata;
-  /** Memory use of the call. Handlers must look up large answers through it. */
+  /** Memory accounting of the call. Handlers must run queries with large answers through `bytes.lookUp`. */
   readonly bytes: CallBytes;
 }
 
@@ -228,13 +231,13 @@ export function serve<Service extends Record<string, AnyMethod>>(
 
 const INTERNAL = 13;
 
-/** Returns the memory use of a call, by its metadata. */
+/** The part of CallLimits that returns the memory accounting of a call, which is identified by its metadata. */
 type Limits = { of(metadata: Metadata): CallBytes | undefined } | undefined;
 type Failed = (error: unknown) => ReturnType<typeof statusOf>;
 
 interface MethodParts {
   readonly failed: Failed;
-  /** Gets errors that grpc-js throws for an answer. Unhandled, they would crash the process. */
+  /** Receives errors that grpc-js throws while it sends an answer. If unhandled, they would crash the process. */
   readonly onThrow: (error: unknown) => void;
   readonly encode: (reply: unknown) => Buffer;
   readonly limits: Limits;
@@ -265,7 +268,8 @@ function serveStream(handler: AnyHandler, parts: MethodParts): handleServerStrea
   return (call) => {
     const context = contextOf(call, limits);
     const { signal, bytes } = context;
-    // Not a `for await`, whose variable would keep the last reply in memory while the stream is idle.
+    // This is not a `for await` loop, because its variable would keep the last reply in memory while the stream is
+    // idle.
     const sendNext = async (replies: AsyncIterator<unknown>): Promise<boolean> => {
       const next = await replies.next();
       if (next.done === true || signal.aborted) return false;
@@ -290,8 +294,8 @@ function serveStream(handler: AnyHandler, parts: MethodParts): handleServerStrea
 }
 
 /**
- * Resolves when the reply has left this process, or when the caller is gone. Waiting for this applies
- * backpressure, so that outdated replies do not queue up for a slow reader.
+ * Writes a reply to a stream. Resolves when the reply has left this process, or when the caller is gone. Waiting for
+ * this applies backpressure, so that outdated replies do not queue up for a slow reader.
  */
 function sent(
   call: { write(reply: unknown, done: () => void): unknown },
@@ -311,7 +315,10 @@ function sent(
   return finished;
 }
 
-/** Shared by all calls, because otherwise each end of a call would create a DOMException with a stack. */
+/**
+ * The abort reason that all calls share. Without a reason, the end of each call would create a DOMException with a
+ * stack trace.
+ */
 const CANCELED = new OpError("DL_ERR_CANCELED", "the caller gave up, or its deadline has passed");
 
 function contextOf(
@@ -365,12 +372,15 @@ export function callUnary<Request, Reply>(
   });
 }
 
-/** Time limit for the call that finds out why a connection was refused. It ends with the next attempt to connect. */
+/**
+ * Time limit for the Ping that finds out why a connection was refused. The Ping ends at the next attempt to connect.
+ */
 const DIAGNOSIS_TIMEOUT_MS = 1_000;
 
 /**
- * Waits for the connection. If there is none, resolves to the reason; then nothing was sent. grpc-js only reports the
- * reason to a call, so this makes a Ping, which has no effect if it does arrive.
+ * Waits for the connection. Resolves to undefined if it is established, and otherwise to the reason, in which case no
+ * request was sent. grpc-js reports the reason only to a call, so this function sends a Ping, which is harmless if it
+ * does arrive.
  */
 export async function connectionProblem(client: Client, timeoutMs: number): Promise<OpError | undefined> {
   const state = await connect(client, timeoutMs);
@@ -380,7 +390,7 @@ export async function connectionProblem(client: Client, timeoutMs: number): Prom
     await callUnary(client, NODE_HOST_SERVICE.ping, {}, { timeoutMs: DIAGNOSIS_TIMEOUT_MS });
     return undefined;
   } catch (error) {
-    // Masters have no Ping, so this answer shows that the connection works.
+    // Masters do not implement Ping, so DL_ERR_NOT_IMPLEMENTED shows that the connection works.
     return error instanceof OpError && error.code !== "DL_ERR_NOT_IMPLEMENTED" ? error : undefined;
   }
 }

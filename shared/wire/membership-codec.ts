@@ -36,7 +36,10 @@ export function membersToWire(members: ReadonlyMap<ReplicaId, Target>): drumline
   return [...members].map(([replicaId, target]) => ({ replicaId, target }));
 }
 
-/** Throws for a replica id that occurs twice. `known` has the ids of other member lists; new ids are added to it. */
+/**
+ * Decodes a list of members, and throws if a replica id occurs twice. `known` has the ids of the membership's other
+ * lists, and the new ids are added to it.
+ */
 export function membersFromWire(
   members: readonly drumline.v1.Member.$Properties[] | null | undefined,
   known: Set<ReplicaId> = new Set(),

@@ -7,10 +7,16 @@ import { cut, list, name, optionalName, uint } from "./check.js";
 type OnWire = drumline.v1.KeyspaceReport.$Properties;
 type Maybe<T> = T | null | undefined;
 
-/** Later versions may count more outcomes and durations. */
+/**
+ * Maximum length of a list of counts. It is higher than needed, because later versions may count more outcomes and
+ * durations.
+ */
 const COUNTS_MAX = 64;
 
-/** Shortens the names that the application chooses, so that no master refuses the report. */
+/**
+ * Converts a keyspace report for sending. Names that the application chooses are truncated, so that no master refuses
+ * the report.
+ */
 export function keyspaceReportToWire({ ahead, ...report }: KeyspaceReport): OnWire {
   const short = (text: string): string => cut(text, LIMITS.wireNameCharsMax);
   const named = <Row extends MethodName>(row: Row): Row => ({
@@ -29,7 +35,7 @@ export function keyspaceReportToWire({ ahead, ...report }: KeyspaceReport): OnWi
   };
 }
 
-/** Validates every value. */
+/** Converts a received keyspace report, and validates every value. */
 export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
   const rows = <Row>(given: Maybe<Row[]>, what: string): readonly Row[] => list(given, LIMITS.wireListMax, what);
   const counts = (given: Maybe<number[]>, what: string): number[] =>

@@ -39,9 +39,9 @@ export function decodeNodeHostInfo(bytes: Uint8Array): NodeHostInfo {
   return atOnce(readNodeHostInfo(bytes));
 }
 
-/** Number of the field `cluster_info`. */
+/** The protobuf field number of `cluster_info` in NodeHostInfo, which has one row per replica. */
 const ROWS_FIELD = 13;
-/** Number of the field `info` of HostDelta. */
+/** The protobuf field number of `info` in HostDelta. */
 const INFO_FIELD = 1;
 
 /** Returns the host id of a report without decoding its rows. */
@@ -54,7 +54,10 @@ export function hostIdOfDelta(bytes: Uint8Array): string {
   return hostIdOfReport(info ?? new Uint8Array());
 }
 
-/** Decodes a report row by row. Reports may have thousands of rows, and must not block the master. */
+/**
+ * Decodes a report, and yields after each replica's row so that the caller can pause. A report may have thousands of
+ * rows, and decoding it must not block the master.
+ */
 export function* readNodeHostInfo(bytes: Uint8Array): Sliced<NodeHostInfo> {
   const { rest, parts } = splitMessage(bytes, ROWS_FIELD);
   const info = nodeHostInfoFromWire(decodeMessage(v1.NodeHostInfo, rest));
@@ -67,7 +70,9 @@ export function* readNodeHostInfo(bytes: Uint8Array): Sliced<NodeHostInfo> {
   return { ...info, clusterInfo };
 }
 
-/** Also used for the gRPC call GetNodeHostInfo, whose reply has sequence 0. */
+/**
+ * Converts a report for sending. It is also used for the reply to the gRPC call GetNodeHostInfo, which has sequence 0.
+ */
 export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo.$Properties {
   return {
     deploymentId: info.deploymentId,
@@ -287,7 +292,9 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
   };
 }
 
-/** Shared by all followers, which have no progress, because masters store a million rows. */
+/**
+ * The empty progress list that the rows of all followers share. This saves memory, as masters may store a million rows.
+ */
 const NO_PROGRESS: readonly MemberProgress[] = [];
 
 function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInfo {
@@ -322,7 +329,7 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
   };
 }
 
-/** An unknown cause from a later version is read as "disk". */
+/** Decodes why a replica refuses writes. An unknown cause from a later version is read as "disk". */
 function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal {
   return {
     accepts: m.accepts === "deletions" ? m.accepts : "nothing",
@@ -332,7 +339,7 @@ function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal 
   };
 }
 
-/** Shared by most replicas of objects. */
+/** The split status of a shard that was never split. Most rows of object shards share this value. */
 const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 
 function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {
@@ -348,7 +355,10 @@ export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] 
   });
 }
 
-/** An unknown kind from a later version is read as "stuck", for which the masters replace nothing. */
+/**
+ * Decodes why a replica does not apply entries. An unknown kind from a later version is read as "stuck", for which the
+ * masters replace no replica.
+ */
 function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
   const trouble: ApplyTrouble = {
     kind: m.kind === "stalled" || m.kind === "slow" || m.kind === "damaged" ? m.kind : "stuck",

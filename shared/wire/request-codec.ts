@@ -149,7 +149,7 @@ function actionToWire(action: HostAction): drumline.v1.HostRequest.$Properties {
 }
 
 function actionFromWire(m: RequestMessage): HostAction {
-  // At most one of them is present: protobuf decoders keep the last member of a oneof.
+  // At most one of the action fields is present, because protobuf decoders keep only the last member of a oneof.
   if (m.create) {
     const initial = membersFromWire(m.create.initial);
     const replicaId = positive(m.create.replicaId, "replicaId");

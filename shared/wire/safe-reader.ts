@@ -11,7 +11,7 @@ import { LIMITS } from "../limits.js";
 
 class SafeReader extends protobuf.BufferReader {
   static {
-    // Defined on the prototype, because an override must return the declared type, which is Long.
+    // The methods are set on the prototype, because a TypeScript override would have to return the declared type, Long.
     Object.defineProperty(SafeReader.prototype, "uint64", { value: readSafeUint64 });
     Object.defineProperty(SafeReader.prototype, "int64", { value: readSafeInt64 });
     Object.defineProperty(SafeReader.prototype, "sint64", { value: readSafeSint64 });
@@ -42,7 +42,10 @@ function readSafeUint64(this: Reader): number {
   throw new MalformedError("integer longer than 10 bytes");
 }
 
-/** A negative int64 has ten bytes, in two's complement. Others are encoded like a uint64. */
+/**
+ * Reads an int64 as a safe integer. A negative value has ten bytes, in two's complement. Other values are encoded like
+ * a uint64.
+ */
 function readSafeInt64(this: Reader): number {
   const { buf, pos } = this;
   // Shorter integers need no BigInt, which is slow.
@@ -55,7 +58,7 @@ function readSafeInt64(this: Reader): number {
   return safeNumber(value - (1n << 64n));
 }
 
-/** Zigzag encoding: 0, −1, 1, −2, … are sent as 0, 1, 2, 3, … */
+/** Reads a sint64 as a safe integer. In its zigzag encoding, 0, −1, 1, −2, … are sent as 0, 1, 2, 3, … */
 function readSafeSint64(this: Reader): number {
   const value = readVarint(this);
   return safeNumber((value >> 1n) ^ -(value & 1n));
@@ -83,7 +86,7 @@ const verify = protobuf.Reader.prototype.stringVerify;
 
 /**
  * Decodes ASCII strings, such as ids and addresses, in one piece. protobufjs concatenates pieces of eight characters,
- * which stay in memory with the string. That quadruples its size, and masters store millions of ids.
+ * which stay in memory with the string. That quadruples the string's memory, and masters store millions of ids.
  */
 function readFlatText(this: Reader): string {
   const before = this.pos;

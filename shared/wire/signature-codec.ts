@@ -14,9 +14,9 @@ export interface ControlSignature {
   /** The sender's certificate, then intermediate certificates. DER. */
   readonly certificates: readonly Uint8Array[];
   readonly signature: Uint8Array;
-  /** Random id of one start of the sender. */
+  /** A random id that the sending process chooses at each start. */
   readonly sender: Uint8Array;
-  /** Increases with each message of the sender. */
+  /** The message's sequence number, which increases with each message of the sender. */
   readonly number: number;
 }
 
@@ -25,7 +25,7 @@ const PART_TAG = [0xc2, 0x3e] as const;
 const LENGTH_TAG = 0x7d;
 const LENGTH_BYTES = 4;
 const CERTIFICATES_MAX = 10;
-/** Sufficient for a chain of certificates. A longer part is not a signature. */
+/** Maximum size of the signature field, enough for a certificate chain. Longer data is not treated as a signature. */
 const PART_BYTES_MAX = 64 * 1024;
 
 /** Returns the message with its signature. */
