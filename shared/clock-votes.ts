@@ -1,11 +1,12 @@
 /**
- * Derives one time from the clocks of several hosts, for the masters and for the voters of a shard. Each machine has
- * one vote, and the time is the median of the votes. With an even number, the earlier of the two middle clocks counts.
- * So the result is a time that a majority of the machines have reached, and a minority cannot move it forward.
+ * Derives one agreed time from the clocks of several hosts. The masters use it, and so do the voters of a shard. Each
+ * machine has one vote, and the agreed time is the median of the votes. With an even number of votes, the earlier of
+ * the two middle clocks counts. So the result is a time that a majority of the machines have reached, and a minority
+ * cannot move it forward.
  */
 
 export interface ClockVote {
-  /** See `machineOf`. */
+  /** The name of the server on which the host runs; see `machineOf` in input/host-port.ts. */
   readonly machine: string;
   /**
    * The host's time minus the monotonic time of the process that counts the votes. Undefined if the host has not
@@ -19,7 +20,7 @@ export interface ClockRange {
   readonly machines: number;
   /** The latest time that a majority of the machines have reached. -Infinity unless the offsets of a majority are known. */
   readonly fromMs: number;
-  /** Equal to `fromMs` if all machines have reported. Can be Infinity. */
+  /** The upper end of the range. It equals `fromMs` if all machines have reported, and can be Infinity otherwise. */
   readonly toMs: number;
 }
 

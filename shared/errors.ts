@@ -296,27 +296,29 @@ export const ERROR_CODES = {
 export type ErrorCode = keyof typeof ERROR_CODES;
 
 const ERROR_REASONS = [
-  /** This host's module lacks the type or method. Other hosts were not asked, and may have it. */
+  /**
+   * The module on this host does not define the object type or method. Other hosts were not asked, and may define it.
+   */
   "unknownHere",
   /** The type, method, collection or index does not exist, and asking other hosts does not help. */
   "unknownEverywhere",
-  /** Other hosts have the type, the method or the caller's version, and this one does not. */
+  /** Other hosts have the object type, the method or the version that the caller uses, but this host does not. */
   "deploying",
-  /** A newer version of the application than this host's has written the object. */
+  /** The object was written by a newer version of the application than the version that this host runs. */
   "tooNew",
-  /** The host is too old for this operation on a shard. */
+  /** The host runs a version of Drumline that is too old to know the requested shard operation. */
   "unknownOperation",
-  /** A command was watched, or called without a call id. */
+  /** The method is a command, but the caller tried to watch it, or called it without a call id. */
   "isCommand",
-  /** The arguments do not fit their schemas. The message holds nothing private, so a browser client may see it. */
+  /** The arguments do not match their schemas. The message contains nothing private, so a browser client may see it. */
   "schemaMismatch",
-  /** The call's latest time has passed on the shard, or is too far ahead. See `lateMs`. */
+  /** By the shard's clock, the deadline of the call has passed or is too far in the future. See `lateMs`. */
   "deadline",
-  /** The module lacks the type of a record of an import. */
+  /** An imported record has an object type that the host's module does not define. */
   "unknownRecordType",
   /** The connection failed in a way that suggests that only one side speaks TLS. */
   "maybeTls",
-  /** The shard was split, and does not forward the request. Its keyspace has other shards for its slots. */
+  /** The shard was split, and does not forward the request. Other shards of its keyspace now have its objects. */
   "wasSplit",
   /** The call would wait in the queue of its shard for longer than its timeout allows. */
   "overloaded",
@@ -325,7 +327,7 @@ const ERROR_REASONS = [
 /** Distinguishes errors with the same code that callers must handle differently. @internal */
 export type ErrorReason = (typeof ERROR_REASONS)[number];
 
-/** Checks a reason from a peer. A later version may have other reasons. @internal */
+/** True if this version knows the reason that a peer sent. A later version may send other reasons. @internal */
 export function isErrorReason(text: string): text is ErrorReason {
   return (ERROR_REASONS as readonly string[]).includes(text);
 }
@@ -333,7 +335,7 @@ export function isErrorReason(text: string): text is ErrorReason {
 /** The machine-readable details of an error, besides its code and outcome. The message is only for people. @internal */
 export interface ErrorFields {
   readonly reason?: ErrorReason | undefined;
-  /** With the reason `deadline`: the time of the shard minus the latest time of the call. */
+  /** Set with the reason `deadline`: the shard's current time minus the deadline of the call. */
   readonly lateMs?: number | undefined;
 }
 
@@ -377,7 +379,7 @@ export class OpError extends Error {
   }
 }
 
-/** Messages with this code have no standard prefix, because their detail already names the argument and its problem. */
+/** Errors with this code get no standard text before their detail, which already names the argument and its problem. */
 const WITHOUT_PREFIX: ErrorCode = "DL_ERR_INVALID_ARGUMENT";
 
 function messageOf(code: ErrorCode, detail: string | undefined): string {
@@ -386,14 +388,17 @@ function messageOf(code: ErrorCode, detail: string | undefined): string {
   return code === WITHOUT_PREFIX ? detail || text : `${text}: ${detail}`;
 }
 
-/** Removes the standard text of the code, which the OpError on the other side adds again. */
+/**
+ * Returns the error's message without the standard text of its code. When the detail is sent to another process, the
+ * OpError constructor there adds the standard text again.
+ */
 export function detailOf({ code, message }: Pick<OpError, "code" | "message">): string {
   const { text } = ERROR_CODES[code];
   if (message.startsWith(`${text}: `)) return message.slice(text.length + 2);
   return code === WITHOUT_PREFIX && message !== text ? message : "";
 }
 
-/** Returns an error with the same code and fields, and with these changes. */
+/** Returns a copy of the error with the same code and fields. `changes` replaces its detail, outcome or cause. */
 export function copyError(
   error: OpError,
   changes: { readonly detail?: string; readonly outcome?: Outcome; readonly cause?: unknown },
@@ -402,7 +407,7 @@ export function copyError(
   return new OpError(error.code, detail === "" ? undefined : detail, { outcome, cause, fields: error });
 }
 
-/** DL_ERR_INVALID_ARGUMENT with a reason. @internal */
+/** Creates a DL_ERR_INVALID_ARGUMENT error that carries a machine-readable reason. @internal */
 export function invalidBecause(reason: ErrorReason, detail: string): OpError {
   return new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: { reason } });
 }
@@ -417,8 +422,8 @@ export class FatalStorageError extends Error {
   override readonly name = "FatalStorageError";
   readonly code = "DL_ERR_STORAGE_FAILED" satisfies ErrorCode;
   /**
-   * A write has not returned, so a thread of this process hangs in the kernel. A normal exit would wait for the thread,
-   * and keep the directory lock and the ports. Only SIGKILL ends such a process.
+   * True if a disk write has not returned, so that a thread of this process hangs in the kernel. A normal exit would
+   * wait for that thread, and keep the directory lock and the ports. Only SIGKILL terminates such a process.
    */
   readonly stuck: boolean;
 
@@ -443,7 +448,7 @@ export function isTempError(value: unknown): boolean {
   return isOpError(value) && value.retryable;
 }
 
-/** Checks a code from a peer or from disk. A later version may have other codes. */
+/** True if this version knows a code that came from a peer or from disk. A later version may have other codes. */
 export function isErrorCode(text: string): text is ErrorCode {
   return Object.hasOwn(ERROR_CODES, text);
 }
@@ -476,7 +481,7 @@ export function systemCode(value: unknown): string | undefined {
 
 /**
  * Converts an operating system error to DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED, and returns all other errors
- * unchanged. Not for the host's log, whose disk errors are fatal (FatalStorageError).
+ * unchanged. Do not use it for the host's Raft log, whose disk errors are fatal (FatalStorageError).
  */
 export function typedDiskError(value: unknown, what: string, outcome: Outcome = "rejected"): unknown {
   if (systemCode(value) === undefined) return value;

@@ -1,6 +1,6 @@
 /**
- * Replaces `instanceof` for values of applications. These may come from another realm, such as the `vm` context of a
- * test runner, whose classes are not ours.
+ * Type checks that replace `instanceof` for values that come from applications. Such a value may come from another
+ * JavaScript realm, such as the `vm` context of a test runner, which has its own built-in classes.
  */
 
 /** True for a Uint8Array or Buffer of any realm. */

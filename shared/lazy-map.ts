@@ -26,7 +26,7 @@ export class LazyMap<K, V> {
     this.#map?.delete(key);
   }
 
-  /** Also releases the memory. */
+  /** Removes all entries, and releases the memory of the underlying Map. */
   clear(): void {
     this.#map = undefined;
   }

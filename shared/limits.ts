@@ -5,7 +5,7 @@
 export const LIMITS = {
   /** Size of one command. */
   commandBytesMax: 4 * 1024 * 1024,
-  /** Size at which a batch is split into several blocks. */
+  /** Size at which a batch of log entries is split into several blocks (see raft/block.ts). */
   blockBytesMax: 4 * 1024 * 1024,
   blockEntriesMax: 4096,
   /** Size of the entries in one Replicate message. */
@@ -13,7 +13,9 @@ export const LIMITS = {
   /** Unacknowledged bytes per follower in state Replicate. */
   inflightBytesMax: 8 * 1024 * 1024,
   inflightMessagesMax: 256,
-  /** Not enforced. `proposalQueueBytesMax` and the number of open proposals bound the queue. */
+  /**
+   * This limit is not enforced. The queue is bounded by `proposalQueueBytesMax` and the number of pending proposals.
+   */
   proposalQueueEntriesMax: 32_768,
   /** Bytes of the proposals of one replica that are queued and not appended yet. */
   proposalQueueBytesMax: 64 * 1024 * 1024,
@@ -27,15 +29,17 @@ export const LIMITS = {
   logQueriesMax: 64,
   /** Applied entries that one replica keeps in memory for slow followers. */
   logCacheBytesMax: 1024 * 1024,
-  /** With more segments than this, replicas with entries in the oldest segment compact their logs. */
+  /**
+   * When a host's log has more segment files than this, replicas with entries in the oldest segment compact their logs.
+   */
   logSegmentsMax: 6,
   /**
-   * With more segments than this, entries of the oldest segment that are still needed move to a new one, at no more
-   * than `logRelocateBytesPerSecond`.
+   * When the log has more segments than this, the entries of the oldest segment that are still needed are copied to a
+   * new segment, at no more than `logRelocateBytesPerSecond`.
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
-  /** Entries are moved only if no compaction has shrunk the oldest segment during this time. */
+  /** Entries are relocated only if no compaction has shrunk the oldest segment for this long. */
   logRelocatePatienceMs: 2_000,
   /**
    * If needed entries fill more segments than this, the largest logs are compacted even if members still need them to
@@ -43,8 +47,9 @@ export const LIMITS = {
    */
   logSegmentsPinned: 8,
   /**
-   * Maximum number of segments of needed entries. Above it, the replicas with the most entries accept no proposals.
-   * Above `logSegmentsLiveMax`, they also accept no entries from leaders on other hosts.
+   * Limits on the number of log segments that the entries which are still needed may fill. Above `logSegmentsLive`, the
+   * replicas with the most entries reject proposals. Above `logSegmentsLiveMax`, those replicas also reject entries
+   * from leaders on other hosts.
    */
   logSegmentsLive: 10,
   logSegmentsLiveMax: 14,
@@ -54,28 +59,31 @@ export const LIMITS = {
    */
   logSegmentsBusy: 15,
   /**
-   * The disk reserve: the free space below which objects may only delete, and the size of a file that is released then.
+   * Upper bounds of the two parts of a host's disk reserve. The first is the free space below which objects may only
+   * delete data. The second is the size of a reserve file, whose space the host releases at that point.
    */
   diskReserveFreeBytesMax: 64 * 1024 * 1024,
   diskReserveFileBytesMax: 4 * 1024 * 1024,
   /**
-   * Budget for concurrent snapshots on one host: two big ones, or more small ones, which mostly wait for the disk. The
-   * size of the replica's last snapshot determines the cost.
+   * Budget for the snapshots that one host saves concurrently. Each save uses `snapshotSaveCost` of the budget,
+   * depending on the size of the replica's last snapshot. So a host saves two big snapshots at a time, or more small
+   * ones, which mostly wait for the disk.
    */
   snapshotSavesBudget: 8,
   snapshotSaveCost: { small: 1, unknown: 2, big: 4 },
   snapshotSmallBytesMax: 256 * 1024,
-  /** After this time a snapshot no longer counts against the budget, because it may hang. */
+  /** A snapshot save that has run for this long no longer counts against the budget, because it may be hanging. */
   snapshotSavePatienceMs: 60_000,
   /** Events that wait for the listeners of a host. If there are more, the oldest are dropped and counted. */
   eventQueueMax: 4096,
-  /** Events that are delivered to listeners between two turns. */
+  /** Maximum number of events that are delivered to listeners in one batch, before other work gets to run. */
   eventsPerDelivery: 64,
   /**
-   * Quiesced shards that are woken in one turn, so that the shards of a dead host do not all campaign simultaneously.
+   * Maximum number of quiesced shards that are woken in one turn (one pass of the host over its ready replicas). It
+   * prevents all shards of a dead host from starting elections simultaneously.
    */
   restWakesPerTurnMax: 256,
-  /** Messages that wait for the next turn of one replica. */
+  /** Maximum number of received messages that wait for one replica to process them. */
   inboxMessagesMax: 4096,
   /** Bytes that wait to be written to one peer connection. If there are more, messages are dropped. */
   sendBufferBytesMax: 64 * 1024 * 1024,
@@ -85,11 +93,14 @@ export const LIMITS = {
   callBytesMax: 160 * 1024 * 1024,
   /** The part of `callBytesMax` that every connection may always use. */
   connectionCallBytesMin: 256 * 1024,
-  /** HTTP/2 window of gRPC streams and connections. It is renewed when half is used, so half moves per round trip. */
+  /**
+   * HTTP/2 flow-control window of gRPC streams and connections. The window is renewed when half of it is used, so half
+   * of this size can be transferred per round trip.
+   */
   flowWindowBytes: 8 * 1024 * 1024,
   /**
-   * Drumline's own state machines save a snapshot when the log since the last one is as large as their state, and at
-   * least this large.
+   * The built-in state machines save a snapshot when the log written since their last snapshot is as large as their
+   * state, and also at least this large.
    */
   snapshotLogBytesMin: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
@@ -104,7 +115,10 @@ export const LIMITS = {
    * receiving.
    */
   snapshotBytesPerSecond: 50_000_000,
-  /** For this long after its start, a process receives leaderships only if no other process can take them. */
+  /**
+   * For this long after a process starts, it is made the leader of a shard only if no other process can lead that
+   * shard.
+   */
   coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */
   machineSyncIntervalMs: 180_000,
@@ -121,14 +135,15 @@ export const LIMITS = {
   lmdbWalkMs: 60_000,
   lmdbWalkBytesPerMs: 10_000,
   /**
-   * Larger environments are checked in place instead of in a copy, and their checksums are skipped after a clean close.
+   * Before an LMDB environment is opened, a copy of it is checked. An environment larger than this is checked in place
+   * instead, and its checksums are skipped if it was closed cleanly.
    */
   lmdbCopyBytesMax: 256 * 1024 * 1024,
   /** Default time between two checks of all data of a host. */
   dataCheckIntervalMs: 7 * 24 * 3_600_000,
-  /** Minimum of that interval. */
+  /** The lowest value that may be configured for the time between two data checks. */
   dataCheckIntervalMsMin: 1_000,
-  /** Rate at which a check reads. */
+  /** Rate at which the periodic data check reads from disk. */
   dataCheckBytesPerSecond: 100_000_000,
   /** Size of the state of one replicated object, and of the arguments of a message or the answer of a command. */
   objectStateBytesMax: 1024 * 1024,
@@ -139,27 +154,28 @@ export const LIMITS = {
   /** Size of one row of a collection. */
   objectRowBytesMax: 1024 * 1024,
   /**
-   * Size of everything that a command with rows writes. It shares a log entry of 4 MiB with up to 512 KiB of other
-   * commands.
+   * Total size of everything that a command writes if it changes rows of a collection. The command shares a log entry
+   * of 4 MiB with up to 512 KiB of other commands.
    */
   objectOutcomeBytesMax: 3 * 1024 * 1024,
   /** Number and size of the rows that one `list` of a collection returns. */
   objectListRowsMax: 10_000,
   objectListBytesMax: 16 * 1024 * 1024,
-  /** Characters of the key of a row, and of all strings in one value of an index. */
+  /** Maximum length of a row's key, and maximum total length of the strings in one indexed value. */
   objectOrderedCharsMax: 512,
   /**
-   * Characters of the seed of an imported timer. The seed of a timer of version 0.3 contains the timer's name and time.
+   * Maximum length of the random seed of an imported timer. The seed of a timer that Drumline 0.3 wrote contains the
+   * timer's name and time.
    */
   objectSeedCharsMax: 544,
-  /** Items of a list that is a value of an index. */
+  /** Maximum number of items in an array that is used as an indexed value. */
   objectIndexItemsMax: 16,
   /** Collections and indexes of one type of objects. */
   objectCollectionsMax: 64,
   objectIndexesMax: 16,
   /** Memory for the decoded objects and rows of all shards on disk that run one app on one host. */
   objectCacheBytes: 64 * 1024 * 1024,
-  /** The bound of the change log of one shard: its default and its range. */
+  /** The size limit of one shard's change log: its default, and the range in which it can be configured. */
   changeLogBytes: 4 * 1024 * 1024,
   changeLogBytesMin: 1024,
   changeLogBytesMax: 1024 * 1024 * 1024,
@@ -173,8 +189,8 @@ export const LIMITS = {
   /** Size of the result of an effect. */
   objectResultBytesMax: 1024 * 1024,
   /**
-   * Size of the unfinished effects of one object, and of a shard. Above the shard's limit, the objects that use the
-   * most are refused.
+   * Total size of the unfinished effects of one object, and of one shard. Above the shard's limit, new effects are
+   * refused for the objects whose effects use the most space.
    */
   objectEffectsBytesMax: 64 * 1024 * 1024,
   shardEffectsBytesMax: 128 * 1024 * 1024,
@@ -183,11 +199,15 @@ export const LIMITS = {
   objectRunningEffectsEach: 256,
   /** Time for which a host that stops lets its running effects finish. */
   objectEffectsFinishMs: 10_000,
-  /** The overdue timers of an expired object go ahead of a backlog if it has at most this many timers. */
+  /**
+   * When an object is due to expire, its overdue timers run ahead of the shard's backlog of timers, but only if the
+   * object has at most this many timers.
+   */
   objectHurriedTimersMax: 10_000,
   /**
-   * For effects that were given up and have no `failed` handler: how long a shard lists them, and their maximum number
-   * and size. These values affect how entries are applied, so they must not change.
+   * A shard keeps a list of the effects that failed permanently and have no `failed` handler. These are the time for
+   * which an effect stays in that list, and the list's maximum length and size. The values affect how entries are
+   * applied, so they must not change.
    */
   objectGivenUpMs: 7 * 86_400_000,
   shardGivenUpMax: 1000,
@@ -196,16 +216,23 @@ export const LIMITS = {
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
   objectCallsMax: 16_384,
-  /** Calls of objects in one packed block of a call stream. */
+  /** Maximum number of object calls that are packed into one block (see objects/call-block.ts). */
   blockCallsMax: 256,
-  /** Maximum time for which a backup holds back the messages of a keyspace: a fixed part, plus a part per shard. */
+  /**
+   * Maximum time for which a backup pauses the delivery of messages between the objects of a keyspace: a fixed part,
+   * plus a part per shard.
+   */
   backupHoldMs: 30_000,
   backupHoldMsPerShard: 50,
   /** Size of the pieces in which a stored backup is read, and sent to a host. */
   backupPieceBytes: 1024 * 1024,
-  /** A download is aborted when its caller has read nothing for this long, because it blocks all other backups. */
+  /**
+   * A backup download is aborted when its caller has read nothing for this long, because it blocks all other backups.
+   */
   backupStallMs: 300_000,
-  /** Size of the answers that a shard keeps for repeated calls. Above it, the callers that use the most are refused. */
+  /**
+   * Total size of the stored answers of one shard. Above it, the callers whose answers use the most space are refused.
+   */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
   objectSentBytesMax: 512 * 1024,
@@ -215,44 +242,58 @@ export const LIMITS = {
    * Size of a shard's failed messages. Above it, the objects with the most failed messages accept no further messages.
    */
   objectParkedBytesMax: 128 * 1024 * 1024,
-  /** How far ahead a client may set `latestMs` of a call. Hosts accept twice this, to allow for clock skew. */
+  /**
+   * How far in the future a client may set the deadline (`latestMs`) of a call. Hosts accept twice this value, to allow
+   * for clock skew.
+   */
   objectCallLatestMs: 300_000,
   /** If a command or query of an object runs longer, the host exits, because its event loop is blocked. */
   objectCommandMs: 10_000,
   /** If a write to the log takes longer, the host stops. */
   walWriteDeadlineMs: 10_000,
-  /** Time for applying entries in one turn. Then the event loop continues. */
+  /** Time that a host may spend applying entries in one pass over its replicas, before it yields to the event loop. */
   applyBudgetMs: 2,
   /** If one update of a state machine takes longer, the host logs a warning. */
   slowMachineMs: 10_000,
-  /** A state machine in a worker thread returns its results after this time, and then gets the next entries. */
+  /**
+   * A state machine in a worker thread returns the results so far after this much time, and then gets the next entries.
+   */
   workerAnswerMs: 10,
   /** Unanswered lookups of one state machine in a worker thread. */
   workerLookupsMax: 16_384,
-  /** Size of a snapshot chunk from a worker thread. The next chunk follows when this one is consumed. */
+  /** Size of a snapshot chunk from a worker thread. The next chunk is sent only when the previous one is consumed. */
   workerChunkBytesMax: 256 * 1024,
   /** Larger NATS messages are split. */
   busPayloadBytesMax: 900 * 1024,
-  /** How far the stored log sequence of a peer may lag behind the sequence that it has acknowledged. */
+  /**
+   * A host records on disk the latest log sequence number that each peer has acknowledged. The record may be this much
+   * out of date.
+   */
   peerSequenceLagMs: 1_000,
   /** Interval at which a writing host tells the hosts of all other members how far its log is durable. */
   peerBeatMs: 1_000,
   /** Number of data directories of peers, and of replicas of peers, that a host remembers. */
   peerDataSetsMax: 10_000,
   peerReplicasMax: 262_144,
-  /** Messages from one peer or replica that wait until its identity is durable. */
+  /**
+   * A host uses the messages of a peer or replica only after it has stored the sender's identity on disk. This is the
+   * maximum number of messages that are buffered per sender until then.
+   */
   heldMessagesMax: 64,
   reportShardsMax: 200_000,
   /** Reports that wait to be processed by a master. More are dropped; the hosts repeat them. */
   reportsWaitingMax: 1024,
   eventRingEntriesMax: 1000,
-  /** Keys of deleted shards that masters remember, so that a late retry of a create request creates no new shard. */
+  /**
+   * Number of keys of deleted shards that the masters remember, so that a late retry of a create request creates no new
+   * shard.
+   */
   spentKeysMax: 100_000,
   /** Length of ids, names, addresses, and label keys and values in control messages. */
   wireNameCharsMax: 256,
   /** Length of free text in control messages. The sender truncates longer text, the receiver refuses it. */
   wireTextCharsMax: 4096,
-  /** Number of labels, of apps and of silent peers of one host. */
+  /** Maximum length of the lists in a host's report: its labels, its apps, and the peers that do not respond to it. */
   wireListMax: 10_000,
   /** Members of one shard in control messages. */
   wireMembersMax: 1000,

@@ -1,6 +1,7 @@
 /**
- * The time after a rejection for overload in which further calls are rejected early. It applies only to calls whose
- * timeout is no longer than that of a rejected call, so impatient callers do not cost patient callers their burst.
+ * Tracks the period after a call was rejected because of overload. During this period, further calls are rejected
+ * early. The period covers only calls whose timeout is no longer than the timeout of a rejected call. So callers with
+ * short timeouts do not cause the rejection of a burst of calls that are willing to wait longer.
  */
 export class OverloadPeriod {
   readonly #timeouts: number;
@@ -8,7 +9,7 @@ export class OverloadPeriod {
   #timeoutMs = 0;
   #endMs = 0;
 
-  /** The period lasts for this many timeouts after the last rejection. */
+  /** After the last rejection, the period lasts for `timeouts` times the timeout of the rejected call. */
   constructor(timeouts: number) {
     this.#timeouts = timeouts;
   }

@@ -1,6 +1,7 @@
 /**
- * Returns the named fields, in the given order. The result's type excludes null, which suits decoded messages: their
- * types allow null, but an unsent number, string, boolean or list has its default value.
+ * Returns an object with the named fields of `value`, in the given order. The result's type excludes null. This suits
+ * decoded protobuf messages: their types allow null, but a number, string, boolean or list that was not sent has its
+ * default value.
  */
 export function pick<T extends object, K extends keyof T>(value: T, ...keys: readonly K[]): Picked<T, K> {
   return Object.fromEntries(keys.map((key) => [key, value[key]])) as Picked<T, K>;

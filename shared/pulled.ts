@@ -1,8 +1,9 @@
 /** Turns code that pushes items into an iterable that a reader pulls. */
 
 /**
- * Runs `produce` and yields what it sends. `send` resolves when the reader asks for the next item, and rejects once
- * the reader has left. The iteration ends, or throws, when `produce` does. Each `send` must be awaited before the next.
+ * Runs `produce` and yields the items that it passes to `send`. `send` resolves when the consumer asks for the next
+ * item, and rejects once the consumer has stopped iterating. The iteration ends when `produce` resolves, and throws
+ * when it rejects. Each `send` must be awaited before the next one.
  */
 export async function* pulled<T>(produce: (send: (item: T) => Promise<void>) => Promise<unknown>): AsyncGenerator<T> {
   type Offer = { readonly item: T; readonly taken: () => void; readonly refuse: (error: Error) => void };

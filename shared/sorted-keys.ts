@@ -12,7 +12,7 @@ const CHUNK_KEYS_MAX = 512;
 export class SortedKeys {
   readonly #chunks: string[][] = [];
 
-  /** The key must be new. */
+  /** Adds a key, which must not be in the set yet. */
   add(key: string): void {
     const last = this.#chunks.at(-1)?.at(-1);
     if (last === undefined) {
@@ -27,7 +27,7 @@ export class SortedKeys {
     if (chunk.length > CHUNK_KEYS_MAX) this.#chunks.splice(at + 1, 0, chunk.splice(CHUNK_KEYS_MAX / 2));
   }
 
-  /** The key must be in the set. */
+  /** Removes a key, which must be in the set. */
   delete(key: string): void {
     const at = this.#chunkOf(key);
     const chunk = this.#chunks[at] ?? [];
@@ -35,13 +35,13 @@ export class SortedKeys {
     if (chunk.length === 0) this.#chunks.splice(at, 1);
   }
 
-  /** Replaces a key of the set with one that has the same place in the order. */
+  /** Replaces the key `old` with `key`, which must sort at the same position. */
   replace(old: string, key: string): void {
     const chunk = this.#chunks[this.#chunkOf(old)] ?? [];
     chunk[placeOf(old, chunk)] = key;
   }
 
-  /** The last key that is lower than `limit`, or else the first key. */
+  /** Returns the last key that is lower than `limit`. If there is no such key, returns the first key of the set. */
   floor(limit: string): string | undefined {
     const at = this.#chunkOf(limit);
     const chunk = this.#chunks[at] ?? [];
@@ -50,13 +50,14 @@ export class SortedKeys {
   }
 
   toArray(): string[] {
-    // `flat` takes several times as long, and this runs in one step at the start of each snapshot.
+    // A loop is used because `flat` takes several times as long, and this runs synchronously at the start of each
+    // snapshot.
     const keys: string[] = [];
     for (const chunk of this.#chunks) keys.push(...chunk);
     return keys;
   }
 
-  /** The set must not change during the iteration. */
+  /** Yields the keys in the range. The set must not change during the iteration. */
   *within({ from = "", to, reverse = false }: KeyRange): Generator<string> {
     const chunks = this.#chunks;
     const start = reverse ? to : from;
@@ -81,7 +82,7 @@ export class SortedKeys {
     return chunk?.[Math.floor((place % 1) * chunk.length)];
   }
 
-  /** The last chunk that begins at or before the key, or else the first one. */
+  /** Returns the index of the last chunk that begins at or before the key, or 0 if there is no such chunk. */
   #chunkOf(key: string): number {
     let low = 0;
     let high = this.#chunks.length - 1;
@@ -106,7 +107,7 @@ function placeOf(key: string, keys: readonly string[]): number {
   return low;
 }
 
-/** Merges two sorted sequences. A key that is in both comes once. */
+/** Merges two sorted sequences. A key that is in both is yielded only once. */
 export function* merged(a: Iterable<string>, b: Iterable<string>, reverse = false): Generator<string> {
   const others = b[Symbol.iterator]();
   let other = others.next();

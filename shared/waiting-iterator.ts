@@ -1,6 +1,6 @@
 /**
- * An async iterator that has no queue of its own. Its owner keeps the items, and so decides which of them a slow reader
- * gets.
+ * An async iterator without a queue. The code that creates it keeps the items and hands them out through a callback,
+ * and so decides which items a slow consumer gets.
  */
 export class WaitingIterator<Item> implements AsyncIterator<Item> {
   readonly #take: (isEnded: boolean) => Item | undefined;
@@ -9,18 +9,18 @@ export class WaitingIterator<Item> implements AsyncIterator<Item> {
   readonly #waiting: (() => void)[] = [];
   #isEnded = false;
 
-  /** `take` removes and returns the next item, if there is one. `leave` is called when the reader leaves its loop. */
+  /** `take` removes and returns the next item, if there is one. `leave` is called when the consumer stops iterating. */
   constructor(take: (isEnded: boolean) => Item | undefined, leave: () => void) {
     this.#take = take;
     this.#leave = leave;
   }
 
-  /** Call it when `take` may have a new item. */
+  /** Resumes the waiting `next` calls. Call this method whenever `take` may have a new item. */
   wake(): void {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
 
-  /** The iteration ends as soon as `take` returns nothing. */
+  /** Ends the iteration once the remaining items are consumed, that is, as soon as `take` returns undefined. */
   end(): void {
     this.#isEnded = true;
     this.wake();
