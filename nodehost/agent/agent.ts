@@ -1,6 +1,6 @@
 /**
- * The loop between a host and its masters: it reports, carries out their requests, and reports again as soon as
- * something was done. Without masters the host continues to serve.
+ * The reporting loop of a host. It sends reports to the masters, carries out their requests, and reports again as soon
+ * as a request is done. Without masters, the host continues to serve.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
@@ -13,7 +13,7 @@ export interface AgentOptions {
   readonly client: IMasterClient;
   readonly url: string;
   readonly env: Env;
-  /** Read before each report. */
+  /** Time between regular reports. It may change, so the agent reads it again before each report. */
   readonly reportIntervalMs: number;
   /** Creates the current report. */
   readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
@@ -26,15 +26,16 @@ export interface AgentOptions {
   readonly onAnswered?: () => void;
 }
 
-/** Time between reports while a replica that was just started has no leader, for at most one report interval. */
+/** Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval. */
 const STARTING_MS = 200;
 /**
  * The polling interval for snapshot transfers that this host sends or receives, and the most transfers that it polls.
  */
 const TRANSFERS = { pollMs: 100, max: 16 };
 /**
- * A report visits every replica. A host with many replicas therefore pauses between early reports, or a stream of requests
- * would keep it busy with reporting. For example, it pauses for 120 ms with 3,000 replicas.
+ * Building a report visits every replica. A host with many replicas therefore pauses before it sends another report
+ * ahead of schedule. Otherwise a stream of requests from the masters would keep it busy with reporting. For example, a
+ * host with 3,000 replicas pauses for 120 ms.
  */
 const PAUSE = { fromReplicas: 250, msPerReplica: 0.04, maxMs: 500 };
 
@@ -47,7 +48,7 @@ export class MasterAgent {
   #isReportPending = false;
   #areMastersLost = false;
   #isStarted = false;
-  /** Time of the last report that was sent ahead of schedule. */
+  /** Time of the last `poke`, which sends a report ahead of schedule. */
   #pokedMs = Number.NEGATIVE_INFINITY;
   #soon: TimerHandle | undefined;
   #transferPoll: TimerHandle | undefined;
@@ -93,14 +94,17 @@ export class MasterAgent {
     await this.#options.client.stop();
   }
 
-  /** Called when requests arrive: reports and carries them out immediately. */
+  /** Called when requests of the masters arrive. Sends a report immediately, and then carries out the requests. */
   poke(): void {
     if (!this.#isStarted) return;
     this.#pokedMs = this.#options.env.now();
     this.#report();
   }
 
-  /** Called when a replica here becomes the leader. Until the masters know that, they cannot change its shard. */
+  /**
+   * Sends a report when a local replica becomes the leader. The masters cannot change a shard until they know its
+   * leader.
+   */
   onElected(): void {
     if (this.#isStarted) this.#report();
   }
@@ -167,8 +171,9 @@ export class MasterAgent {
   }
 
   /**
-   * The masters take the next step of a repair, and start the next snapshot transfer, only when sender and receiver
-   * have both reported the end of a transfer. No request triggers a report at that moment, so the agent polls for it.
+   * Polls the snapshot transfers of this host, and sends a report when a transfer ends. The masters take the next step
+   * of a repair, and start the next transfer, only after both sender and receiver have reported the end. No request of
+   * the masters triggers a report at that moment.
    */
   #watchTransfers({ clusterInfo }: NodeHostInfo): void {
     const { env, rowOf, reportIntervalMs } = this.#options;
@@ -187,7 +192,10 @@ export class MasterAgent {
     });
   }
 
-  /** Does not delay reports: a request may take longer than a master waits for the next report. */
+  /**
+   * Starts the queued requests of the masters without waiting for them. A request may take longer than the masters wait
+   * for the next report, so it must not delay that report.
+   */
   #handle(): void {
     const { client, env } = this.#options;
     if (this.#stopping) return;
@@ -203,8 +211,8 @@ export class MasterAgent {
 }
 
 /**
- * True if the replica waits for its first data, or is the leader of a non-voting member that responds and is still
- * catching up.
+ * True if the replica takes part in a snapshot transfer: it waits for its first data, or it leads a shard in which a
+ * non-voting member is still catching up and has responded within `heardMs`.
  */
 function hasTransfer(row: ClusterInfo, heardMs: number): boolean {
   if (row.pending) return row.fault === "";

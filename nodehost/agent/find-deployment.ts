@@ -1,8 +1,8 @@
 /**
- * Asks the masters for the deployment of a new data directory. If none answers in time, the host opens with the default
- * id and keeps asking.
+ * Asks the masters which deployment id a new data directory should get. If no master answers in time, the host opens
+ * with the default id and keeps asking.
  *
- * Invariant: the id of a directory that has had a replica never changes.
+ * Invariant: once a directory has had a replica, its deployment id never changes.
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { sleep } from "../../shared/env/plain-env.js";
@@ -14,14 +14,17 @@ import { pauseOrCancel } from "../api/waiting.js";
 import { warn } from "../api/warn.js";
 import { connectMasters, type MasterBusOptions } from "./master-bus.js";
 
-/** Time limit. Masters that start at the same time as the host need a moment. */
+/** How long the host waits for the deployment id. Masters that start together with the host need a moment. */
 const TIMEOUT_MS = 10_000;
 const ASK_MS = 2_000;
 const PAUSE_MS = 250;
 /** Pause between attempts once the host has opened without an answer. */
 const LATE_PAUSE_MS = 1_000;
 
-/** Undefined if no master answers in time. The host then opens with the default id, and logs a warning. */
+/**
+ * Asks the masters for their deployment id. Resolves to undefined and logs a warning if no master answers in time. The
+ * host then opens with the default id.
+ */
 export async function findDeployment(
   link: MasterLink,
   hostId: HostId,
@@ -54,7 +57,7 @@ export async function findDeployment(
   }
 }
 
-/** Asks until the masters name their deployment. Rejects with DL_ERR_CANCELED when the signal aborts. */
+/** Retries `ask` until it returns a valid deployment id. Rejects with DL_ERR_CANCELED when the signal aborts. */
 export async function awaitDeployment(
   ask: (options: { readonly timeoutMs: number }) => Promise<number>,
   env: Env,

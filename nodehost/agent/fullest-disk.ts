@@ -1,11 +1,12 @@
-/** Measures the free disk space for reports: of the data or log disk, whichever has less. */
+/**
+ * Measures the free disk space for the host's reports. Of the data disk and the log disk, the fuller one is reported.
+ */
 import type { DiskSpace, Files } from "../../shared/files/port.js";
 import type { DataPlace } from "../datadir/data-paths.js";
 
 export interface ReportedSpace extends DiskSpace {
   /**
-   * Set if the other fields describe the log's disk. This is then the data disk, on which received snapshots are
-   * stored.
+   * The space of the data disk, which stores received snapshots. Set only if the other fields describe the log disk.
    */
   readonly data?: DiskSpace;
 }

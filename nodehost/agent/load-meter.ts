@@ -9,15 +9,18 @@ import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 
 export type Effort = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
 
-/** Durations of proposals on this host, since its start. */
+/** Returns the number of proposals that this host has answered since its start, and the sum of their latencies. */
 export type ProposalTimes = () => { readonly count: number; readonly sum: number };
 
 const SAMPLE_MS = 500;
-/** Weight of the newest sample. A change shows after about ten samples. */
+/** Weight of the newest sample in the moving averages. A change shows after about ten samples. */
 const WEIGHT = 0.1;
 /** Without a write for this many samples, the measured latency is discarded. */
 const FORGET_SAMPLES = 120;
-/** Minimum interval of rate measurements. Shorter ones are inaccurate, and reports may also be requested in between. */
+/**
+ * Minimum time over which `writesPerSecond` is measured. Shorter intervals are inaccurate, and would otherwise occur
+ * when an extra report is requested between two regular reports.
+ */
 const RATE_MS_MIN = 1_000;
 
 export class LoadMeter {
@@ -35,7 +38,7 @@ export class LoadMeter {
   #unusedSamples = 0;
   #loopDelayMs = 0;
   #cpuPercent = 0;
-  /** Commit index of each shard that is led here, at `#countedMs`. */
+  /** The commit index of each shard whose leader is on this host, as of the time `#countedMs`. */
   #commits: ReadonlyMap<ShardId, Index> = new Map();
   #countedMs: number;
   #writesPerSecond = 0;
@@ -64,7 +67,7 @@ export class LoadMeter {
     this.#timer?.cancel();
   }
 
-  /** A write in progress counts with its current age, so that a hanging disk shows up in reports. */
+  /** Returns the current averages. A disk write in progress counts with its age, so that a hanging disk is reported. */
   effort(): Effort {
     const diskWriteMs = Math.max(this.#diskWriteMs ?? 0, this.#logDb.appendAgeMs());
     return {
@@ -76,8 +79,8 @@ export class LoadMeter {
   }
 
   /**
-   * Entries committed per second in shards that are led here, since the previous measurement. A shard adds nothing to
-   * the first measurement that includes it.
+   * Returns the entries committed per second since the previous measurement, in the shards whose leaders are on this
+   * host. A shard that was not in the previous measurement counts as 0.
    */
   writesPerSecond(replicas: readonly Pick<ClusterInfo, "shardId" | "isLeader" | "commit">[]): number {
     const nowMs = this.#env.now();

@@ -10,7 +10,7 @@ const MACHINES_PER_REFRESH = 8;
 
 export class MachineSizes {
   readonly #directories: Pick<MachineDirectories, "sizeBytes">;
-  /** Machines in the order in which they are read next. */
+  /** The cached size of each state machine. The order of the map is the order in which `refresh` reads them next. */
   readonly #sizes = new Map<string, { readonly key: ReplicaKey; readonly sizeBytes: number }>();
 
   constructor(directories: Pick<MachineDirectories, "sizeBytes">) {
@@ -25,7 +25,10 @@ export class MachineSizes {
     return known?.sizeBytes ?? 0;
   }
 
-  /** Reads the sizes that are oldest. A machine that cannot be read is forgotten until it is asked for again. */
+  /**
+   * Reads again the sizes that have been cached the longest. A state machine whose size cannot be read is dropped from
+   * the cache until `of` asks for it again.
+   */
   async refresh(): Promise<void> {
     for (const [name, { key }] of [...this.#sizes].slice(0, MACHINES_PER_REFRESH)) {
       const sizeBytes = await this.#directories.sizeBytes(key).catch(() => 0);

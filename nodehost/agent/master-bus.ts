@@ -1,6 +1,6 @@
 /**
- * The connection between a host and its masters: the caller's own client, or one on the message bus, with signatures if
- * the host has a certificate.
+ * Connects a host to its masters, either with a custom client from the options or with the default client on the
+ * message bus. The default client signs its messages if the host has a certificate.
  */
 import { connectNats, signedBus } from "../../shared/bus/index.js";
 import type { Bus } from "../../shared/bus/port.js";
@@ -11,10 +11,10 @@ import type { MasterLink } from "../api/options.js";
 import { discoverDeployment, NatsMasterClient, type NatsMasterClientOptions } from "./nats-master-client.js";
 
 export interface MasterConnection {
-  /** For the methods of the client: the configured servers, or "" if there are none. */
+  /** The `url` argument for the client's methods: the configured NATS servers, or "" if there are none. */
   readonly url: string;
   createClient(host: MasterClientHost, options: Omit<NatsMasterClientOptions, "bus" | "env" | "host">): IMasterClient;
-  /** Creates a client that only asks for the deployment. */
+  /** Creates a client that is used only to ask the masters for the deployment id. */
   createAsker(host: MasterClientHost): Pick<IMasterClient, "getDeploymentId" | "stop">;
   /** Closes the connection to NATS, if this host has opened one. */
   close(): Promise<void>;

@@ -1,15 +1,15 @@
 /**
- * Measures for how long the members of the shards led here have been behind. A lag in entries says little: under heavy
- * writes a thousand entries take a moment, and over a slow link ten large ones take an hour.
+ * Measures replication lag as a time, for the members of shards whose leaders are on this host. A lag in entries says
+ * little: under heavy writes a thousand entries take a moment, and over a slow link ten large entries take an hour.
  */
 import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Index, TimeMs } from "../../shared/types/ids.js";
 
-/** The leader's commit index at the time of a report, which the member had not reached. */
+/** A commit index that a member had not reached at the time `atMs`. The member's lag is counted from that time. */
 interface Mark {
   readonly index: Index;
   readonly atMs: TimeMs;
-  /** The member had no entry at all. */
+  /** True if the member had no log entries at all at that time. */
   readonly isFirst: boolean;
 }
 

@@ -46,15 +46,16 @@ export interface NatsMasterClientOptions {
   readonly deploymentId: number;
   readonly reportIntervalMs: number;
   /**
-   * Called when a report should be sent ahead of schedule: a request has arrived, the masters have sent a roll call, or
-   * the bus has connected.
+   * Called when a report should be sent ahead of schedule: a request has arrived, the masters have asked all hosts to
+   * report (a roll call), or the bus has connected.
    */
   readonly onPushed: () => void;
 }
 
 /**
- * After this many reports without a reply, the host asks the leading master whether it needs a full report. That reply
- * has no deadline. The host sends a full report only then: otherwise overloaded masters would get one from every host.
+ * After this many reports without a reply, the host asks the leading master whether it needs a full report. The answer
+ * may arrive at any later time. The host sends a full report only if the answer is yes, because otherwise overloaded
+ * masters would get a full report from every host.
  */
 const ASK_AFTER_FAILURES = 4;
 
@@ -76,9 +77,9 @@ export class NatsMasterClient implements IMasterClient {
   #failures = 0;
   /** The leading master has asked for a full report. */
   #isAsked = false;
-  /** Subject for the replies to `#askWhoLeads`; empty until the first question. */
+  /** The NATS subject on which the replies to `#askWhoLeads` arrive. Empty until that method is first called. */
   #leaderSubject = "";
-  /** Sequence of the last message. One report of the host may need two messages. */
+  /** Sequence number of the last report message. One report may need two messages, if the master asks for more. */
   #sequence = 0;
   #levelStored: Promise<void> | undefined;
   /** Ends the wait for the reply to the last report. */
@@ -98,7 +99,7 @@ export class NatsMasterClient implements IMasterClient {
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
-    // A roll call means that the masters have not answered the last report, and never will.
+    // A roll call asks all hosts to report now. It means that the masters will never answer the last report.
     const onRollCall = (): void => {
       this.#waiting.abort();
       this.#waiting = new AbortController();
@@ -129,7 +130,7 @@ export class NatsMasterClient implements IMasterClient {
     const { bus, env } = this.#options;
     const search = new ServerSearch(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
-      // Another server may allow a subscription that this one refuses.
+      // The silence also counts while the server refuses a subscription, because another server may allow it.
       const { connected, lostSubscription } = bus.status();
       this.#silentMs = connected || lostSubscription !== undefined ? this.#silentMs + SILENCE_TICK_MS : 0;
       search.poll(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
@@ -167,7 +168,7 @@ export class NatsMasterClient implements IMasterClient {
     try {
       return await this.#report(info, timeoutMs, whole);
     } catch (error) {
-      // Nobody subscribes to deltas: the masters have an earlier version, or there are none.
+      // Nobody subscribes to delta reports: the masters run an earlier version, or no master runs. Try a full report.
       if (whole || !isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") throw error;
       this.#sequence -= 1;
       return await this.#report(info, timeoutMs, true);
@@ -200,7 +201,7 @@ export class NatsMasterClient implements IMasterClient {
     return reply;
   }
 
-  /** Throws DL_ERR_BUS_LOST, like sending a report. */
+  /** Asks the leading master whether it needs a full report. Throws DL_ERR_BUS_LOST if the bus is down. */
   #askWhoLeads(): void {
     const { bus, env, host, deploymentId } = this.#options;
     if (this.#leaderSubject === "") {
@@ -240,7 +241,8 @@ export class NatsMasterClient implements IMasterClient {
   }
 
   /**
-   * Passes on the addresses of all hosts, which replicas need to find each other, and the whole registry for clients.
+   * Handles a registry update from the masters. The host gets the addresses of all other hosts, which replicas need to
+   * find each other, and the whole update, which it serves to clients.
    */
   #learn(payload: Uint8Array): void {
     const { host } = this.#options;
@@ -257,7 +259,7 @@ export class NatsMasterClient implements IMasterClient {
   }
 }
 
-/** Messages that cannot be decoded or handled are logged and dropped. */
+/** Wraps a message handler, so that a message that cannot be decoded or handled is logged and dropped. */
 function guarded(env: Env, handle: (message: BusMessage) => void): (message: BusMessage) => void {
   return (message) => {
     try {

@@ -1,10 +1,11 @@
 /**
- * Reduces a full report to the difference from the previous one: the rows that have changed, and checksums with which
- * the masters detect lost deltas.
+ * Reduces a full report to a delta, the difference from the previous report. A report has one row per replica. A delta
+ * has the rows that have changed, and checksums with which the masters detect lost deltas.
  *
- * A row is skipped if only log positions have changed, its load is the same, and all members respond and are close
- * behind. So idle or healthy replicas cost nothing, lagging members are always reported, and silent ones periodically.
- * Each report also contains all rows of one of the 64 buckets, so no position is older than 64 reports.
+ * A row is skipped if only its log indexes have changed, its load is the same, and all members respond and are nearly
+ * caught up. So idle or healthy replicas cost nothing, lagging members are always reported, and silent members are
+ * reported periodically. The shards are also divided into 64 buckets, and each delta contains all rows of one bucket,
+ * in rotation. So no index that the masters know is older than 64 reports.
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -18,7 +19,7 @@ import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/typ
  */
 const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 
-/** The last row of a shard that was sent, before it was shortened. */
+/** The last row that was sent for a shard, in its form before `#shorten`. */
 interface Sent {
   row: ClusterInfo;
   /** Number of the last report that had a row of the shard. */
@@ -26,8 +27,8 @@ interface Sent {
 }
 
 /**
- * Omits the membership if the replica follows a leader, which reports it. It is the largest part of a report, and of
- * what the masters store.
+ * Removes the membership from the report row of a follower, because its leader reports the membership too. The
+ * membership is the largest part of a report, and of what the masters store.
  */
 export function leftToLeader(row: ClusterInfo): ClusterInfo {
   if (row.isLeader || row.leaderId === 0 || row.membership === undefined) return row;
@@ -35,9 +36,9 @@ export function leftToLeader(row: ClusterInfo): ClusterInfo {
 }
 
 export class DeltaMaker {
-  /** A member that responded within one report interval counts as responding. */
+  /** A member that has responded within this time, one report interval, counts as responding. */
   readonly #heardMs: number;
-  /** Rows of the last report. Undefined if they cannot be sent as deltas. */
+  /** The rows of the last report, by shard. Undefined if the next report cannot be a delta. */
   #rows: Map<ShardId, Sent> | undefined;
   #reports = 0;
   readonly #shorten: (row: ClusterInfo) => ClusterInfo;
@@ -50,7 +51,7 @@ export class DeltaMaker {
   /** Shards with a change whose loss the checksums would not show. Their rows are sent until a master has replied. */
   readonly #unconfirmed = new Set<ShardId>();
 
-  /** `shorten` gives the form in which a row is sent. Most rows are not sent, so it is applied last. */
+  /** `shorten` converts a row to the form in which it is sent. Most rows are not sent, so it is applied last. */
   constructor(reportIntervalMs: number, shorten = (row: ClusterInfo): ClusterInfo => row) {
     this.#shorten = shorten;
     this.#heardMs = reportIntervalMs;
@@ -74,7 +75,7 @@ export class DeltaMaker {
     return { ...info, clusterInfo };
   }
 
-  /** A master has replied to the last report. */
+  /** Call it when a master has replied to the last report. */
   confirm(): void {
     this.#unconfirmed.clear();
   }
@@ -85,9 +86,11 @@ export class DeltaMaker {
   }
 
   /**
-   * Returns the difference between the last report and `info`. Before the first full report it only says that the host
-   * is up; masters ask for the rest when they have capacity. Undefined if a full report is needed, because there are
-   * two replicas of one shard here (one of them is about to be removed). Then `whole` must be called next.
+   * Returns the difference between the last report and `info`. Before the first full report, the delta only says that
+   * the host is up; the masters ask for the rest when they have capacity.
+   *
+   * Returns undefined if a full report is needed, because this host has two replicas of one shard (one is about to be
+   * removed). The caller must then call `whole`.
    */
   next(info: NodeHostInfo): HostDelta | undefined {
     const rows = this.#rows;
@@ -126,8 +129,9 @@ export class DeltaMaker {
   }
 
   /**
-   * During a repair the host reports many times per second. The shards that still wait differ only in how long their dead
-   * member has been silent, and sending all of them each time would make the masters' work grow with the backlog.
+   * True if the row need not be sent again. A small growth in the silence of an already silent member is ignored.
+   * During a repair the host reports many times per second, and the rows of the shards that await repair differ only in
+   * that silence. Sending all of them each time would make the masters' work grow with the backlog.
    */
   #isUnchanged(was: ClusterInfo, row: ClusterInfo): boolean {
     if (isEquivalentRow(was, row, this.#heardMs)) return true;
@@ -157,7 +161,7 @@ export class DeltaMaker {
     }
   }
 
-  /** Includes the list of stored replicas only if it has changed. */
+  /** Builds the `info` of a delta. It includes the list of stored replicas only if that list has changed. */
   #head(info: NodeHostInfo, clusterInfo: readonly ClusterInfo[]): NodeHostInfo {
     const before = this.#logSum;
     this.#logSum = logSumOf(info.logInfo);

@@ -19,7 +19,7 @@ import type { FullestDisk } from "./fullest-disk.js";
 import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoads } from "./shard-loads.js";
 
-/** Adds the load of a replica. Its size serves as the estimate for snapshot transfers of unknown size. */
+/** Adds the replica's load to its report row. A snapshot transfer of unknown size gets the shard's size as estimate. */
 function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo {
   const load = loads.of(row.shardId);
   if (load === undefined) return row;
@@ -59,7 +59,10 @@ export interface ReportContext {
   readonly apps: ReadonlyMap<string, unknown>;
   readonly sequence?: number;
   readonly stopping?: boolean;
-  /** Called together with reading the replicas, so that both describe the same moment. Default: none. */
+  /**
+   * Returns the peers that do not respond. It is called right after the replicas are read, so that both describe the
+   * same moment. Default: no silent peers.
+   */
   readonly silentPeers?: () => NodeHostInfo["silentPeers"];
   /** See ShardInfoOptions. Masters do not use the hashes in reports. */
   readonly skipStateHash?: boolean;

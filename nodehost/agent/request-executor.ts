@@ -1,7 +1,9 @@
 /**
- * Carries out requests of the masters. Invariants: a request is refused if its fence is outdated, runs successfully at
- * most once per requestId, and requests for one shard run in order. Its result is only a hint: masters rely on the next
- * report.
+ * Carries out requests of the masters. Each request has a fence, which names the host, data set and incarnation that
+ * the request is meant for, and the lineage and term of the master that sent it.
+ *
+ * Invariants: a request is refused if its fence is outdated, a request runs successfully at most once per requestId,
+ * and requests for one shard run in order. The result of a request is only a hint: the masters rely on the next report.
  */
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
@@ -50,7 +52,9 @@ export class RequestExecutor {
     this.#options = options;
   }
 
-  /** Reads the stored fence of the masters. Throws DL_ERR_LOGDB_CORRUPT if the file is damaged. */
+  /**
+   * Reads the highest lineage and term of the masters from disk. Throws DL_ERR_LOGDB_CORRUPT if the file is damaged.
+   */
   async open(): Promise<void> {
     const { files, dataDir } = this.#options;
     const file = path.join(dataDir, FILE);
@@ -205,14 +209,17 @@ export class RequestExecutor {
       const known = [...apps.keys()].join(", ");
       throw new OpError("DL_ERR_APP_UNKNOWN", `app ${action.app}, this host has ${known}`);
     }
-    // The masters assign each replica id once, and the fence names this data set. So the replica is new, and the other
-    // members need not be asked (IdentityCheck).
+    // The masters assign each replica id once, and the request's fence names this data directory. So the replica is
+    // certainly new, and need not ask the other members whether its id was used before (see IdentityCheck).
     const config: ReplicaConfig = { shardId, replicaId, ...settings, managed: true, assumeNew: true };
     if (initial.size === 0) host.capacity.heap.expect(shardId, replicaId);
     await host.startApp(initial, initial.size === 0, app, config);
   }
 
-  /** Restarts the replica even if the change fails, because a stopped survivor does not help the shard. */
+  /**
+   * Recovers a shard from a lost quorum by making the local replica its only voter. The replica is restarted even if
+   * the change fails, because a stopped replica does not help the shard.
+   */
   async #goOnAlone(shardId: ShardId, action: Extract<HostAction, { readonly kind: "goOnAlone" }>): Promise<void> {
     const { host, apps } = this.#options;
     const { replicaId } = action;
@@ -224,7 +231,10 @@ export class RequestExecutor {
     }
   }
 
-  /** Repeating the request resumes an interrupted import, because the replica is stored durably before it starts. */
+  /**
+   * Imports an exported snapshot as the only voter of a shard, and starts the replica. Repeating the request resumes an
+   * interrupted restore, because the replica is stored durably before it starts.
+   */
   async #restore(shardId: ShardId, action: Extract<HostAction, { readonly kind: "restore" }>): Promise<void> {
     const { host, apps, identity } = this.#options;
     const { replicaId, lineage } = action;

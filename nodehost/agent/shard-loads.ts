@@ -1,9 +1,10 @@
 /**
- * Measures the load and size of each shard that this host leads, and the reads of its other replicas, for its reports.
- * It compares counters that the replicas have anyway, once per `WINDOW_MS`, so a command costs nothing.
+ * Measures, for the host's reports, the load and size of each shard that this host leads, and the reads on its other
+ * replicas. Once per measurement window (`WINDOW_MS`) it compares counters that the replicas keep anyway, so measuring
+ * adds no cost to a command.
  *
- * Invariant: the load of a shard stays the same object until one of its values has changed noticeably. So idle and
- * steadily used shards add no rows to the reports.
+ * Invariant: the load of a shard stays the same JavaScript object until one of its values has changed noticeably. So
+ * idle and steadily used shards add no rows to the delta reports (report-delta.ts).
  */
 import type { Env } from "../../shared/env/env.js";
 import { SPLIT_LOAD } from "../../shared/objects/port.js";
@@ -13,15 +14,17 @@ import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
 import type { MachineSizes } from "./machine-sizes.js";
 
-/** Long enough that a few requests more or less per second are not noticeable. */
+/** Length of a measurement window. It is long enough that a few requests more or less per second are not noticeable. */
 const WINDOW_MS = 5_000;
 /**
- * A shard of objects ends its window early once it has written this many bytes and this much time has passed. Otherwise
- * an import could grow the shard past its split size before the masters hear of it.
+ * A shard of objects ends its measurement window early once it has written this many bytes and this much time has
+ * passed. Otherwise an import could grow the shard past its split size before the masters hear of it.
  */
 const SHORT_WINDOW = { bytes: 2_000_000, ms: 1_000 };
 
-/** A change is noticeable if it is larger than this and than a quarter of the last reported value. */
+/**
+ * A value is reported again only if its change exceeds both this threshold and a quarter of the last reported value.
+ */
 const NOTICEABLE = {
   writesPerSecond: 1,
   readsPerSecond: 1,
@@ -51,7 +54,7 @@ interface ObjectEstimates {
   [SPLIT_LOAD]?(): SplitLoad;
 }
 
-/** Counters of a shard at the beginning of its window, and its load as reported. */
+/** The counters of a shard at the beginning of its measurement window, and its last reported load. */
 interface Metered {
   readonly replicaId: ReplicaId;
   readonly isLeader: boolean;
@@ -79,12 +82,12 @@ export class ShardLoads {
     this.#options = options;
   }
 
-  /** The load of a replica on this host. Its rates are 0 until its first window has ended. */
+  /** The load of the shard's local replica. The rates are 0 until the first measurement window has ended. */
   of(shardId: ShardId): ShardLoad | undefined {
     return this.#metered.get(shardId)?.load;
   }
 
-  /** Must be called before each report. */
+  /** Updates the loads of the shards whose measurement window has ended. Must be called before each report. */
   async measure(): Promise<void> {
     const { env, replicas, sizes } = this.#options;
     await sizes.refresh();
@@ -134,27 +137,31 @@ export class ShardLoads {
 
   #sizeOf(replica: MeteredReplica): number {
     const { rsm, snapshotter } = replica;
-    // Masters split shards of objects by size. A file may be mostly free, a snapshot may be far behind, and the log
-    // grows with one busy object.
+    // For objects, use the state machine's own estimate, because the masters split these shards by size. The other
+    // measures mislead: a file may consist mostly of free pages, a snapshot may be outdated, and the log grows even if
+    // only one object is written again and again.
     const bytes = estimatesOf(replica)?.[ESTIMATE_BYTES]?.();
     if (bytes !== undefined) return bytes;
     return rsm.onDisk ? this.#options.sizes.of(replica) : (snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes);
   }
 }
 
-/** The snapshot that an on-disk state machine sends is its current state, so no log follows it. */
+/**
+ * Returns the bytes of log that a new member would need after the snapshot. That is 0 for an on-disk state machine with
+ * a snapshot, because it sends its current state.
+ */
 function logBytesOf({ rsm, snapshotter }: MeteredReplica): number {
   return rsm.onDisk && snapshotter.newest !== undefined ? 0 : snapshotter.logBytes;
 }
 
-/** Undefined unless the replica holds objects. */
+/** Returns the replica's state machine if it runs replicated objects, which can estimate their size and load. */
 function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | undefined {
   return machine !== undefined && ESTIMATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;
 }
 
 function windowMs(replica: MeteredReplica, { isLeader, bytes, load }: Metered): number {
-  // A new leader has not read the size of its directory yet, and the masters assume that a shard without a size fits on
-  // any host.
+  // Use the short window until a new leader has read the size of its directory, because the masters assume that a shard
+  // without a size fits on any host.
   if (isLeader && replica.rsm.onDisk && !load?.sizeBytes) return SHORT_WINDOW.ms;
   const growsFast = isLeader && replica.rsm.enqueuedBytes - bytes >= SHORT_WINDOW.bytes;
   return growsFast && estimatesOf(replica) !== undefined ? SHORT_WINDOW.ms : WINDOW_MS;

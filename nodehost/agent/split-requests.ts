@@ -32,14 +32,18 @@ export async function orderShard(on: SplitHost, shardId: ShardId, action: Of<"fr
   const { splitId } = action;
   if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
   if (action.kind === "freeze") await untilNoBacklog(on, shardId);
-  // A parent that was recovered after the publication may have lost its freeze, and is frozen again.
+  // Freeze before a "retire" too: a parent that was recovered from a lost quorum after the split was published may have
+  // lost its freeze.
   await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
   await untilSealed(on, shardId, splitId);
   if (action.kind !== "retire") return;
   await objects.call(operationCall(shardId, "retire", { splitId, children: action.children }), STEP);
 }
 
-/** A child that is already stored is only started, so repeating an interrupted request completes it. */
+/**
+ * Stores and starts the local replicas of the new shards of a split, its children. A child that is already stored is
+ * only started, so repeating an interrupted request completes it.
+ */
 export async function createChildren(on: SplitHost, action: Of<"createChildren">): Promise<void> {
   const { host } = on;
   const children = action.children.filter(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId));
@@ -54,7 +58,8 @@ async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild
   const { host, apps } = on;
   if (host.machineOf(shardId) === undefined) await host.restartReplica(shardId, replicaId, apps);
   if (!leadsFirst) return;
-  // The other members start at about the same time. Without them a pre-vote is lost, and changes nothing.
+  // Campaign until there is a leader. The other members start at about the same time, and a pre-vote that fails before
+  // they run changes nothing.
   await until(on, () => {
     if (host.getLeaderId(shardId) !== undefined) return true;
     host.campaign(shardId);
@@ -63,8 +68,9 @@ async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild
 }
 
 /**
- * A shard that cannot empty its outbox would pause until the masters abort the split. So wait for the outbox while the
- * shard still serves calls.
+ * Waits until the shard has no backlog of outgoing messages that would delay its split. This happens before the freeze,
+ * while the shard still serves calls. A frozen shard that cannot empty its outbox would stay paused until the masters
+ * abort the split.
  */
 async function untilNoBacklog(on: SplitHost, shardId: ShardId): Promise<void> {
   const { splitOf, backlogOf } = objectsOf(on);
@@ -72,7 +78,7 @@ async function untilNoBacklog(on: SplitHost, shardId: ShardId): Promise<void> {
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlogOf(shardId)}`);
 }
 
-/** Also returns if the split has already ended. */
+/** Waits until the shard is sealed for this split, so that its state is final. Also returns if the split has ended. */
 async function untilSealed(on: SplitHost, shardId: ShardId, splitId: number): Promise<void> {
   const isReached = await until(on, () => {
     const split = objectsOf(on).splitOf(shardId);
