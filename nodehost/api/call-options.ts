@@ -4,25 +4,29 @@ export interface CallOptions {
   readonly timeoutMs?: number;
   /** Cancels the call. A command that was already sent may still take effect. */
   readonly signal?: AbortSignal;
-  /** The caller can turn to another host, so the call waits for no stalled replica and no leader transfer. @internal */
+  /**
+   * True if the caller is a network client, which can retry on another host. The call then fails instead of waiting for
+   * a stalled replica or for the end of a leader transfer. @internal
+   */
   readonly isRemote?: boolean;
 }
 
 /** Options of a read. */
 export interface ReadOptions extends CallOptions {
   /**
-   * Allows an answer that lacks the writes of the last milliseconds. A replica then needs a round of messages only once
-   * in this time. Default 0: the answer has every write that was acknowledged before the read.
+   * Allows an answer that lacks the writes of the last `maxAgeMs` milliseconds. The replica then has to confirm its
+   * read index with the other members only once in this time. Default 0: the answer has every write that was
+   * acknowledged before the read.
    */
   readonly maxAgeMs?: number;
 }
 
 /** Options of a proposal. */
 export interface ProposalOptions extends CallOptions {
-  /** Makes `committed` of the request resolve at the commit, also on a host that was opened without `notifyCommit`. */
+  /** Resolves the request's `committed` promise at the commit, even if the host was opened without `notifyCommit`. */
   readonly notifyCommit?: boolean;
-  /** The caller has made sure that the command adds nothing, which its bytes may not show. @internal */
+  /** True if the caller has verified that the command only deletes data. Its bytes may not show that. @internal */
   readonly onlyDeletes?: boolean;
-  /** Only the local replica may append the command, as the leader of this term. @internal */
+  /** If set, the command is appended only if the local replica is the leader in this term. @internal */
   readonly leaderTerm?: number;
 }

@@ -87,15 +87,15 @@ export class Calls {
   }
 
   /**
-   * The same calls, limited to this started replica. They fail after it has stopped, even if the shard is started
-   * again.
+   * Returns a `Calls` that is bound to this running instance of a replica. Its calls fail once the replica has stopped,
+   * even if the shard is started again.
    */
   only(replica: Replica): Calls {
     const find: Finder = (shardId) => (shardId === replica.shardId ? replica : undefined);
     return new Calls(this.#engine, this.#env, this.#exporter, find);
   }
 
-  /** Throws DL_ERR_SHARD_NOT_FOUND. */
+  /** Returns the local replica of the shard, even if it has a fault. Throws DL_ERR_SHARD_NOT_FOUND. */
   found(shardId: ShardId): Replica {
     const replica = this.#find(shardId);
     if (replica === undefined) throw this.#notHere(shardId);
@@ -107,7 +107,7 @@ export class Calls {
     return new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
   }
 
-  /** True while the host opens the replica's state machine again. */
+  /** True while the host restarts the shard's replica automatically, in order to reopen its state machine. */
   isRestarting(shardId: ShardId): boolean {
     return this.#engine.restarts.has(shardId);
   }
@@ -183,7 +183,7 @@ export class Calls {
     if (!(maxAgeMs >= 0)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `maxAgeMs is ${String(maxAgeMs)}, expected milliseconds`);
     }
-    // Repeats `#open`, to save the allocation of its result for each read.
+    // This duplicates `#open`, to avoid allocating its result object for each read.
     const request = this.#request("readIndex", shardId, options);
     const replica = this.#find(shardId);
     if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
@@ -203,21 +203,22 @@ export class Calls {
   }
 
   /**
-   * Await it before a query, so that the event loop does not wait for the disk. Undefined if there is no need. It comes
-   * before the read index, because the replica may be restarted with an older state during the wait.
+   * Loads the data that a query needs, so that the query does not block the event loop on the disk. Returns undefined
+   * if nothing has to be loaded. Await it before requesting the read index, not after, because the replica may be
+   * restarted with an older state during the wait.
    */
   prefetch(shardId: ShardId, query: unknown): Promise<unknown> | undefined {
     return this.#find(shardId)?.rsm.prefetch?.(query);
   }
 
-  /** Queries the state machine as it is. */
+  /** Queries the local state machine in its current state, without a read index. */
   lookup(shardId: ShardId, query: unknown): unknown {
     return this.#lookup(this.running(shardId), query);
   }
 
   /**
-   * Like `lookup`, but returns a promise if the query must wait for its turn. It fails if the replica stops meanwhile,
-   * because the next start may have a state from before the read index.
+   * Like `lookup`, but returns a promise if the query has to wait in the replica's query queue. A queued query fails if
+   * the replica stops meanwhile, because a restarted replica may have a state from before the read index.
    */
   lookupInTurn(shardId: ShardId, query: unknown, limit: JobLimit, gate?: MemoryGate): unknown {
     const replica = this.running(shardId);
@@ -292,7 +293,7 @@ export class Calls {
     this.#engine.watch(request);
   }
 
-  /** A query changes nothing, so a timeout has the outcome `rejected`. */
+  /** Reads a range of the replica's log. This changes nothing, so a timeout has the outcome `rejected`. */
   async queryLog(shardId: ShardId, range: LogRange, options?: CallOptions): Promise<LogQueryResult> {
     checkRange(range);
     const { request, replica } = this.#open("logQuery", shardId, options);
@@ -344,11 +345,14 @@ export class Calls {
     return request;
   }
 
-  /** The shard stops until this witness runs, so its host must answer first. */
+  /**
+   * Adds the first witness to a shard with one voter, after a probe has shown that the witness's host responds. Every
+   * quorum then needs the witness, so the shard is unavailable until the witness runs.
+   */
   #addFirstWitness(request: RequestState, asker: Replica, change: ConfigChange): void {
     const { replicaId, target } = change;
     const nowMs = this.#env.now();
-    // Ends before the request does, so that the caller learns the reason.
+    // The probe times out before the request does, so that the caller learns why the request failed.
     const deadlineMs = nowMs + Math.min(PROBE_MS, (request.deadlineMs - nowMs) / 2);
     const done = (hasAnswered: boolean): void => {
       if (request.settled) return;
@@ -432,7 +436,8 @@ export class Calls {
     request.timeoutMs = timeoutMs;
     request.notifyCommit = options?.notifyCommit ?? false;
     request.isRemote = options?.isRemote === true;
-    // The masters' own shard is exempt: a master that is no longer the leader must not insist on its commands.
+    // Shard 0 does not wait for a leader transfer: a master that has lost the leadership must not submit its commands
+    // again.
     request.awaitsTransfer = !request.isRemote && shardId !== 0;
     request.leaderTerm = options?.leaderTerm ?? 0;
     request.onlyDeletes = options?.onlyDeletes === true;
@@ -457,21 +462,26 @@ export async function completed(request: RequestState): Promise<{ readonly index
 }
 
 /**
- * The limit for the `lookup` of an embedded read. A caller without a timeout of its own may start any finite number of
- * reads together. A lasting overload is still rejected, because new reads are refused while others wait for that long.
+ * Returns the deadline and signal for the queued `lookup` of a read on an embedded host. If the caller has set no
+ * timeout, an accepted query waits as long as it takes, so any finite number of reads may be started together. A
+ * lasting overload is still rejected, because new reads are refused while the queue's wait exceeds their deadline.
  */
 export function lookupLimitOf({ deadlineMs }: RequestState, options: CallOptions | undefined): JobLimit {
   return { deadlineMs, signal: options?.signal, isPatient: options?.timeoutMs === undefined };
 }
 
-/** The object layer asks with functions, and times and queues its queries itself. */
+/**
+ * True if the query comes from the replicated objects. Their queries are functions, which they time and queue
+ * themselves.
+ */
 function isOfObjects(replica: Replica, query: unknown): boolean {
   return typeof query === "function" && replica.holdsObjects;
 }
 
 /**
- * Commands wait in a queue until the replica's next turn, and the caller may reuse its buffer before that. Commands from
- * the network and the entries of objects belong to the host already.
+ * Copies the commands, because they wait in a queue until the engine next processes the replica, and the caller may
+ * reuse its buffer before that. Commands from the network and from replicated objects are not copied, because the host
+ * already owns their buffers.
  */
 function ownCommands(replica: Replica, commands: readonly Uint8Array[], options?: CallOptions): readonly Uint8Array[] {
   return options?.isRemote === true || replica.holdsObjects ? commands : commands.map((bytes) => Buffer.from(bytes));
@@ -489,8 +499,8 @@ function asOpError(error: unknown, what: string): OpError {
 }
 
 /**
- * Aborting a request has no effect on the shard before the request is handed to the log. After that, the outcome is
- * unknown.
+ * Fails the request when the signal aborts. If the request has not been handed to the Raft log yet, it has no effect on
+ * the shard. Otherwise its outcome is unknown.
  */
 function cancelWith(request: RequestState, signal: AbortSignal): void {
   const abort = (): void => {

@@ -13,7 +13,10 @@ import { isHostId } from "../datadir/host-dir.js";
 import { checkAddress, type HostLimits, type MasterLink, type NodeHostOptions, type PortFactories } from "./options.js";
 import { warn } from "./warn.js";
 
-/** At a lower rate one chunk takes so long that the receiver considers the stream stalled. */
+/**
+ * The lowest snapshot rate limit, in bytes per second. At a lower rate, one chunk takes so long that the receiver
+ * considers the stream stalled.
+ */
 const SNAPSHOT_RATE_MIN = 64 * 1024;
 export const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
@@ -67,7 +70,7 @@ const MASTER_OPTIONS: Names<MasterLink> = {
 };
 const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true, api: true };
 
-/** Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
+/** Validates the options. Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
 export function checkOptions(options: NodeHostOptions): void {
   if (!isObject(options)) bad("options", options, "an object with raftAddress and dataDir");
   const unknown = [
@@ -112,7 +115,7 @@ function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOpti
   warn(logger, { option: field.name }, ignoredText("NodeHost.open", field));
 }
 
-/** Only checks names. The content of the files is checked when they are opened. */
+/** Checks the TLS options for file names only. The content of the files is checked when they are opened. */
 function checkTls({ mutualTls, tokenFile }: { readonly [K in "mutualTls" | "tokenFile"]?: unknown }): void {
   if (tokenFile !== undefined && !isName(tokenFile)) bad("tokenFile", tokenFile, "a file");
   if (mutualTls === undefined) {

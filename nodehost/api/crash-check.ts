@@ -1,6 +1,7 @@
 /**
- * Checks the data of the replicas that have started unchecked after a crash (nodehost/lmdb/use-mark.ts). This replaces
- * a check before their start, so it runs even if the periodic check (data-check.ts) is off.
+ * After a crash, an on-disk replica may start without a check of its data (see nodehost/lmdb/use-mark.ts). This class
+ * checks such replicas while they run. It takes the place of a check before their start, so it runs even if the
+ * periodic check (data-check.ts) is off.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { Replica } from "../engine/index.js";
@@ -25,7 +26,7 @@ export class CrashCheck {
     if (this.#needsCheck(replica) && this.#due.add(replica).size === 1) void this.#run();
   }
 
-  /** A check in progress ends only when the reader is closed, too. */
+  /** Starts no further checks. A check in progress ends only when the `DataReader` is closed, too. */
   close(): void {
     this.#isClosed = true;
     for (const retry of this.#retries) retry.cancel();
@@ -42,7 +43,10 @@ export class CrashCheck {
     }
   }
 
-  /** Leaders come first: their data answers the calls, and once it is checked they need not hand over. */
+  /**
+   * Picks the next replica to check. Leaders come first, because their data answers the calls, and a leader that has
+   * passed its check need not hand over its leadership.
+   */
   #next(): Replica | undefined {
     const due = [...this.#due];
     return due.find((replica) => replica.working && replica.raft.role === "leader") ?? due[0];

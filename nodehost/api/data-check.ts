@@ -1,10 +1,11 @@
 /**
- * The background check: once per interval, the host reads the data of all its replicas (data-reader.ts), in the order
- * of their shards. So damage is found while the other replicas are healthy, and not only when the next repair transfers
- * the data.
+ * The periodic data check. Once per interval, the host verifies the data of all its replicas (data-reader.ts), in the
+ * order of their shard ids. One such pass is called a round. Damage is thus found while the other replicas are healthy,
+ * and not only when the next repair transfers the data.
  *
- * Invariant: a restart loses neither the position in a round, nor which replicas are suspect. That needs the wall
- * clock. A wrong wall clock makes a round early, or late by at most one interval.
+ * Invariant: a restart of the host loses neither the position in a round, nor the list of suspect replicas (those that
+ * were damaged or could not be read). The schedule therefore uses the wall clock. A wrong wall clock makes a round
+ * early, or late by at most one interval.
  */
 import { type Env, type Gauge, pause } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -20,7 +21,7 @@ import type { DataReader } from "./data-reader.js";
  */
 const SETTLE_MS = 10 * 60_000;
 const POLL_MS = 10_000;
-/** Minimum time between two writes of the position in a round. */
+/** Minimum time between two writes of the check's progress to disk. */
 const STORE_MS = 5_000;
 
 export interface DataCheckParts {
@@ -40,7 +41,7 @@ export class DataCheck {
   #progress: Omit<CheckProgress, "suspects"> = NEVER_CHECKED;
   /** Shards that were found damaged or could not be read, with the time of their next check. */
   readonly #suspects = new Map<ShardId, TimeMs>();
-  /** What the file holds, as JSON. */
+  /** The progress that was last stored on disk, as JSON. */
   #stored = "";
   #storedMs: TimeMs = 0;
 
@@ -57,7 +58,7 @@ export class DataCheck {
     this.#running = parts.intervalMs === 0 ? Promise.resolve() : this.#run();
   }
 
-  /** Close the reader at the same time, because this waits for the check in progress. */
+  /** Stops the periodic check. It waits for the check in progress, so close the `DataReader` at the same time. */
   async close(): Promise<void> {
     this.#stopped.abort();
     await this.#running;
@@ -86,7 +87,10 @@ export class DataCheck {
     }
   }
 
-  /** The replica forgets its damage when it is started again. So it is read again, without waiting for the next round. */
+  /**
+   * Checks the suspect replicas again, without waiting for the next pass over all replicas. This is needed because a
+   * replica forgets that it is damaged when it restarts.
+   */
   async #readSuspects(isSettled: boolean): Promise<void> {
     const { engine, env } = this.#parts;
     for (const { shardId, rsm } of engine.replicas()) if (rsm.damage !== undefined) this.#suspects.set(shardId, 0);
@@ -121,7 +125,10 @@ export class DataCheck {
     this.#progress = { ...this.#progress, nextShardId: null };
   }
 
-  /** A round is complete when the replicas that it could not read, or whose snapshots it replaced, have been read again. */
+  /**
+   * Records the completion time of a pass over all replicas. The pass is complete only when the replicas that could not
+   * be read, or whose snapshots were replaced, have been checked again.
+   */
   #noteCompletion(): void {
     const { env, engine } = this.#parts;
     const { begunAtMs, completedAtMs, nextShardId } = this.#progress;

@@ -16,12 +16,14 @@ import { isDamage, type SnapshotStore } from "../rsm/index.js";
 export interface DataVerdict {
   /** `unread`: the check could not run to its end, so the data may be intact. */
   readonly kind: "reading" | "sound" | "damaged" | "unread";
-  /** Empty unless it is damaged or unread. */
+  /** Describes the problem. Empty unless `kind` is "damaged" or "unread". */
   readonly problem: string;
 }
 
 interface CheckedMachine {
-  /** Rejects with DL_ERR_LOGDB_CORRUPT for damage. Any other error says nothing about the data. */
+  /**
+   * Verifies the stored data. Rejects with DL_ERR_LOGDB_CORRUPT for damage. Other errors say nothing about the data.
+   */
   [CHECK_DATA]?(signal: AbortSignal): Promise<void>;
 }
 
@@ -35,7 +37,7 @@ export class DataReader {
   readonly #damagedSnapshots: Counter;
   readonly #failures: Counter;
   readonly #closed = new AbortController();
-  /** The last check that a scrub requested, with the index of the scrub's mark. */
+  /** For each replica, the last check that a scrub requested, with the index of the scrub's log entry (`markState`). */
   readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataVerdict }>();
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -51,7 +53,9 @@ export class DataReader {
     this.#failures = metrics.counter("drumline_data_check_failures_total", "Checks of replicas that could not finish");
   }
 
-  /** Never rejects. Damage is also reported to the replica, which then gets repaired. */
+  /**
+   * Queues a check of the replica's data. Never rejects. Damage is also reported to the replica, which gets repaired.
+   */
   read(replica: Replica): Promise<DataVerdict> {
     const verdict = this.#queue.then(() => this.#read(replica));
     this.#queue = verdict;
@@ -59,8 +63,9 @@ export class DataReader {
   }
 
   /**
-   * Answers the polls of a scrub. The replica is read once per mark, so that only callers who may append a mark can
-   * cause that load.
+   * Returns the current verdict to a scrub, and starts the check at the first poll. `index` is that of the entry which
+   * the scrub has appended with `markState`. The data is read only once per such entry, so only callers who are allowed
+   * to append the entry can cause that load.
    */
   poll(replica: Replica, index: Index): DataVerdict {
     const { rsm } = replica;
@@ -77,7 +82,7 @@ export class DataReader {
     return READING;
   }
 
-  /** Resolves when no file is read any more. */
+  /** Cancels all checks. Resolves when no file is being read any more. */
   async close(): Promise<void> {
     this.#closed.abort();
     await this.#queue;
@@ -121,7 +126,7 @@ export class DataReader {
       }
       return undefined;
     } catch (error) {
-      // A newer snapshot has taken its place, and its file may be gone.
+      // A newer snapshot has replaced this snapshot, whose file may therefore be gone.
       if (meta !== snapshotter.newest) return undefined;
       if (!isDamage(error)) throw error;
       this.#damagedSnapshots.add(1);

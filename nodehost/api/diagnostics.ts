@@ -1,7 +1,7 @@
 /**
  * Publishes every settled request and every event of all hosts in the process through node:diagnostics_channel, for
- * tracers and similar tools. Without subscribers it only checks a flag. Subscribers run synchronously within the
- * engine's turn, so they must be fast.
+ * tracers and similar tools. Without subscribers it only checks a flag. Subscribers run synchronously inside the
+ * engine's processing loop, so they must be fast.
  */
 import { type Channel, channel } from "node:diagnostics_channel";
 import type { ErrorCode } from "../../shared/errors.js";
@@ -33,7 +33,7 @@ const CHANNELS: Readonly<Partial<Record<RequestKind, Channel>>> = {
   snapshot: channel("drumline:snapshot"),
 };
 
-/** Must be called when the request begins. */
+/** Publishes a trace of the request when it settles. Must be called when the request begins. */
 export function traceRequest(request: RequestState, now: () => TimeMs): void {
   const { kind, shardId, count } = request;
   const to = CHANNELS[kind] ?? OTHERS;

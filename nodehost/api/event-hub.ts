@@ -1,6 +1,6 @@
 /**
  * Delivers the events of a host to the listeners given at `open`, and to observers. The engine only queues an event;
- * listeners run later, between turns, in limited batches.
+ * listeners run later, outside of the engine's processing loop, in batches of limited size.
  *
  * Invariants: no queue exceeds its capacity, and dropped events are counted; events keep their order; an error in a
  * listener or filter never reaches the engine.
@@ -26,9 +26,9 @@ import type {
 import { traceEvent } from "./diagnostics.js";
 
 /**
- * Callbacks for the events of a host. They run one at a time, outside of the engine's turn, in the order of the events,
- * and may call the host. A slow listener delays the others. If the queue is full (LIMITS.eventQueueMax), the oldest
- * events are dropped and counted; see `eventStats`. Errors thrown by listeners are only logged.
+ * Callbacks for the events of a host. They run one at a time, outside of the host's Raft processing, in the order of
+ * the events, and may call the host. A slow listener delays the others. If the queue is full (LIMITS.eventQueueMax),
+ * the oldest events are dropped and counted; see `eventStats`. Errors thrown by listeners are only logged.
  */
 export interface HostListeners {
   /** The leader or term of a shard has changed, as far as a replica on this host knows. */
@@ -78,8 +78,8 @@ export interface ObserveOptions {
   /** Only events of replicas of this shard. Default: all events, also those without a replica. */
   readonly shardId?: ShardId;
   /**
-   * Called for each event that matches the fields above. It runs within the engine's turn, so it must be fast. If it
-   * throws, the event is skipped.
+   * Called for each event that matches the fields above. It runs synchronously during the host's Raft processing, so it
+   * must be fast. If it throws, the event is skipped.
    */
   readonly filter?: (event: HostEvent) => boolean;
   /** Number of events that can wait to be read. If more wait, the oldest are dropped. 1 to 65,536. Default 1,024. */
@@ -222,7 +222,7 @@ export class EventHub {
     this.#listeners = listeners;
   }
 
-  /** Called by the engine within its turn. */
+  /** Queues an event for the observers and listeners. The engine calls it from its processing loop. */
   readonly publish = (event: HostEvent): void => {
     if (this.#closed) return;
     traceEvent(event);

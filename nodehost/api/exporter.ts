@@ -1,5 +1,6 @@
 /**
- * Exports snapshots of running replicas, of their current state or of a pinned one. exported.ts describes the format.
+ * Exports a snapshot of a running replica: of its current state, or of a state that was pinned earlier.
+ * nodehost/datadir/exported.ts describes the format.
  */
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
@@ -13,14 +14,20 @@ import type { Parts } from "./parts.js";
 /** The state of a replica at one index, which stays in memory until it is exported or closed. */
 export interface PinnedState {
   readonly index: Index;
-  /** Works once. Rejects with DL_ERR_CANCELED if the replica has stopped or restored a snapshot since the pin. */
+  /**
+   * Writes the export to a directory. It can be called only once. Rejects with DL_ERR_CANCELED if the replica has
+   * stopped or restored a snapshot since the state was pinned.
+   */
   exportTo(exportPath: string): Promise<unknown>;
   /** Like `exportTo`, but yields the export. */
   stream(): AsyncIterable<ExportPart>;
   close(): Promise<void>;
 }
 
-/** The first part of a streamed export has only the description, as JSON without a size. The others have only data. */
+/**
+ * One part of a streamed export. The first part has only the description, which is the JSON of export.json without the
+ * size. All later parts have only data.
+ */
 export interface ExportPart {
   readonly description: string;
   readonly data: Uint8Array;
@@ -39,7 +46,7 @@ export function exporterOf(parts: Parts): Exporter {
     });
 }
 
-/** Writes nothing, so it takes little time also for a large state. */
+/** Captures the replica's current state for a later export. It writes nothing, so it is fast even for a large state. */
 export async function pinState(parts: Parts, replica: Replica): Promise<PinnedState> {
   const stream = await replica.rsm.streamSnapshot(new AbortController().signal);
   const opened = { stream, atMs: parts.env.wallClockMs() };
@@ -74,7 +81,7 @@ async function exportSnapshot(
   }
 }
 
-/** Yields an export of the current state, or of the one that `open` gives. */
+/** Yields the parts of an export of the replica's current state, or of the snapshot that `open` returns. */
 export async function* streamExport(
   parts: Parts,
   replica: Replica,

@@ -13,7 +13,7 @@ import type { Parts } from "./parts.js";
 
 export class Health {
   readonly #parts: Parts;
-  /** Last values of counters that other components keep. The metrics get the difference. */
+  /** The last value seen of each counter that another component keeps. The metric is increased by the difference. */
   readonly #counted = new Map<string, number>();
 
   constructor(parts: Parts) {
@@ -96,7 +96,7 @@ export class Health {
       "HTTP calls that did not run because of overload, after their callers had disconnected",
       meter.droppedHttpCalls,
     );
-    // An ordinary gauge would keep the series of a shard that has cooled.
+    // Replace the whole family. An ordinary gauge would keep the series of a shard that no longer causes overload.
     this.#parts.env.metrics.family?.({
       name: "drumline_overload_hot_shard",
       help: "1 for up to five shards that overload this host",

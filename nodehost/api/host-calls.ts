@@ -79,31 +79,42 @@ import { Uploads } from "./uploads.js";
 import { waitReady } from "./wait-ready.js";
 import { cancellable, noLongerThan } from "./waiting.js";
 
-/** Outlasts an election. A backup takes this much longer for each shard that has no quorum. */
+/**
+ * Timeout of the read index before an export. It is longer than an election. A backup takes this much longer for each
+ * shard that has no quorum.
+ */
 const EXPORT_READ_MS = 3_000;
 
-/** The objects of a host, as the host itself sees them. @internal */
+/** The interface through which a host drives its replicated objects. @internal */
 export interface AttachedObjects extends ObjectCalls {
   readonly splits?: SplitObjects;
   /** Like `call` for each call of the batch, but shared work is done once. Throws an OpError if no call has begun. */
   callAll(batch: CallBatch): void;
-  /** For the host's next report to the masters. */
+  /** Returns the keyspace statistics for the host's next report to the masters. */
   reports?(): readonly KeyspaceReport[];
   metrics?(): readonly MetricFamily[];
-  /** Call it after the definitions of an app were replaced in their map. */
+  /** Reloads the object definitions. Call it after the definitions of an app have been replaced in their map. */
   redefine?(): void;
-  /** Begins no more effects, and resolves when those that run have ended. Undefined if none runs. */
+  /** Starts no more effects, and resolves when the running effects have ended. Undefined if no effect is running. */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
-  /** Hands back the attempts of effects of a replica that is about to stop. Undefined if it has none. */
+  /**
+   * Returns the effect attempts of a replica that is about to stop to its shard, so that they can be run again.
+   * Undefined if the replica has no such attempts.
+   */
   requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
-  /** Lets a newer version of the objects take over where it waits only for this host. Undefined if none does. */
+  /**
+   * For a host that is closing: lets a newer version of the objects' code take over in the shards where it is waiting
+   * only for this host. Undefined if there is no such shard.
+   */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
 
 /** Everything that a NodeHost can do between `open` and `close`. */
 export abstract class HostCalls {
   #objects: AttachedObjects | undefined;
-  /** What the masters have published; undefined on a host without masters. @internal */
+  /**
+   * The registry of shards and hosts that the masters have published. Undefined on a host without masters. @internal
+   */
   registry: Pick<RegistryFeed, "keyspaceOf" | "apiAddresses"> | undefined;
   /** @internal */
   protected readonly parts: Parts;
@@ -128,9 +139,9 @@ export abstract class HostCalls {
   }
 
   /**
-   * Time in milliseconds since 1970 on which all hosts with the same masters agree, whatever the clocks of their
-   * machines show. Until the masters have told it, it is the clock of this machine. It may go back by the error of a
-   * clock that was corrected.
+   * The time in milliseconds since 1970. All hosts with the same masters agree on it, whatever the clocks of their
+   * machines show. Until the masters have sent their time, it is the clock of this machine. It may jump backwards when
+   * a wrong clock is corrected.
    */
   time(): number {
     return this.clock.now();
@@ -243,7 +254,7 @@ export abstract class HostCalls {
 
   /**
    * Deletes the log, state, snapshots and state machine directory of a stopped replica. The replica id can never be
-   * used on this host again. If the replica is still a member, the shard loses a copy: remove it from the membership
+   * used on this host again. If the replica is still a member, the shard loses a replica: remove it from the membership
    * first. Rejects with DL_ERR_SHARD_NOT_STOPPED while the replica runs, starts or stops.
    */
   removeData(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<void> {
@@ -284,8 +295,8 @@ export abstract class HostCalls {
   /**
    * Recovers a shard after a loss of quorum: makes the stopped local replica the only voter, so that the shard
    * continues without all other members when the replica is restarted. Writes may be lost; see
-   * nodehost/tools/shrink.ts. Resolves to the new membership. Rejects with DL_ERR_FENCED if the log does not end as
-   * `expected` says, and with DL_ERR_SHARD_NOT_STOPPED, DL_ERR_SHARD_NOT_FOUND, DL_ERR_LOGDB_CORRUPT or DL_ERR_REJECTED
+   * nodehost/tools/shrink.ts. Resolves to the new membership. Rejects with DL_ERR_FENCED if the end of the log differs
+   * from `expected`, and with DL_ERR_SHARD_NOT_STOPPED, DL_ERR_SHARD_NOT_FOUND, DL_ERR_LOGDB_CORRUPT or DL_ERR_REJECTED
    * (a witness, or already the only voter).
    */
   makeSoleMember(shardId: ShardId, replicaId: ReplicaId, expected: ExpectedLog): Promise<Membership> {
@@ -514,8 +525,8 @@ export abstract class HostCalls {
   // Reads.
 
   /**
-   * Requests a linearizable read point. After its completion `readLocalNode` sees all writes acknowledged before the
-   * call, or all that were acknowledged `maxAgeMs` before it.
+   * Requests a read index. After the request completes, `readLocalNode` sees all writes that were acknowledged before
+   * the call. With `maxAgeMs`, it may lack the writes of the last `maxAgeMs` milliseconds.
    */
   readIndex(shardId: ShardId, options?: ReadOptions): RequestState {
     return this.calls.read(shardId, options);
@@ -528,8 +539,8 @@ export abstract class HostCalls {
 
   /**
    * Linearizable read from the replica on this host, which may be a leader, a follower or a non-voting member. With
-   * `maxAgeMs` the answer may lack the latest writes. Without `timeoutMs`, a read that was accepted waits for the
-   * `lookup` of earlier reads as long as that takes.
+   * `maxAgeMs` the answer may lack the latest writes. Without `timeoutMs`, an accepted read does not time out while it
+   * is queued behind the `lookup` calls of earlier reads.
    */
   async syncRead(shardId: ShardId, query: unknown, options?: ReadOptions): Promise<unknown> {
     query = copyIfBytes(query);
@@ -545,7 +556,7 @@ export abstract class HostCalls {
     return this.calls.lookupInTurn(shardId, query, limit, gate);
   }
 
-  /** True if a query of the shard need not wait for its turn. @internal */
+  /** True if a query of the shard may run immediately, instead of waiting in the replica's query queue. @internal */
   mayLookUpNow(shardId: ShardId): boolean {
     return this.calls.running(shardId).lookups.isFree;
   }
@@ -555,18 +566,18 @@ export abstract class HostCalls {
     return this.calls.prefetch(shardId, query);
   }
 
-  /** Queries the local state machine without a read point. The result may be arbitrarily old. */
+  /** Queries the local state machine without a read index. The result may be arbitrarily old. */
   staleRead(shardId: ShardId, query: unknown): unknown {
     return this.calls.lookup(shardId, query);
   }
 
   /**
    * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
-   * read. Later ones follow each change of the answer; a slow reader only gets the newest one. Works with every kind of
-   * state machine. Bytes, texts and numbers that did not change are not repeated.
+   * read. Another value follows whenever the answer changes; a slow reader only gets the newest value. Works with every
+   * kind of state machine. Bytes, strings and numbers that did not change are not repeated.
    *
-   * Ends with an error if the replica stops, or has not heard a leader for an election timeout. Then watch again, here
-   * or on another host, with `after`. Leave the loop with `break` or `signal`.
+   * Ends with an error if the replica stops, or has not heard from a leader for an election timeout. Then watch again,
+   * here or on another host, with `after`. Leave the loop with `break` or `signal`.
    */
   watch(shardId: ShardId, query: unknown, options?: WatchOptions): AsyncIterable<WatchedValue<unknown>> {
     return this.#watches.open(shardId, copyIfBytes(query), options);
@@ -632,7 +643,7 @@ export abstract class HostCalls {
     return (await completed(this.requestSnapshot(shardId, snapshot, options))).index;
   }
 
-  /** Keeps a state that has everything acknowledged before the call, for a later export. @internal */
+  /** Captures a state that includes every write acknowledged before the call, for a later export. @internal */
   async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedState> {
     await completed(this.readIndex(shardId, options));
     return await pinState(this.parts, this.calls.running(shardId));
@@ -666,8 +677,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Confirms that the local replica is the leader, by a quorum round or its lease. Resolves to the term in which it led
-   * during the whole call. Rejects with DL_ERR_NOT_LEADER.
+   * Confirms that the local replica is the leader, by contacting a quorum or by its lease. Resolves to the term in
+   * which it led during the whole call. Rejects with DL_ERR_NOT_LEADER.
    */
   verifyLeader(shardId: ShardId, options?: CallOptions): Promise<number> {
     return this.calls.verifyLeader(shardId, options);
@@ -691,13 +702,17 @@ export abstract class HostCalls {
   }
 
   /**
-   * The state hash of the local replica at one of the last marks. All replicas have the same hash, or one has diverged.
+   * Returns the hash of the local replica's state at the `index` of a recent `markState`. If the replicas of a shard
+   * return different hashes, one of them has diverged.
    */
   stateAt(shardId: ShardId, index: Index): StateAt {
     return this.calls.running(shardId).rsm.stateAt(index);
   }
 
-  /** Reads the data of the local replica once for this mark, and returns how far that is. For scrubs. @internal */
+  /**
+   * Starts a check of the local replica's stored data, once per `markState` index, and returns the verdict so far. A
+   * scrub polls this method. @internal
+   */
   readDataAt(shardId: ShardId, index: Index): DataVerdict {
     return this.parts.reader.poll(this.calls.found(shardId), index);
   }
@@ -760,7 +775,7 @@ export abstract class HostCalls {
     }
   }
 
-  /** Lets the replica campaign now, unless it has asked for votes already. @internal */
+  /** Makes the shard's local replica start an election now, unless it is already a candidate. @internal */
   campaign(shardId: ShardId): void {
     const replica = this.calls.running(shardId);
     if (!replica.serving || replica.raft.role === "candidate") return;
@@ -768,22 +783,22 @@ export abstract class HostCalls {
     replica.ready();
   }
 
-  /** Stores the replicas of the shards that a split makes, without starting them. @internal */
+  /** Stores the local replicas of the new shards of a split, without starting them. @internal */
   storeChildren(objects: SplitObjects, order: CreateChildrenRequest): Promise<void> {
     return storeChildren(this.parts, objects, order);
   }
 
-  /** @internal Applied index of the local replica. DL_ERR_SHARD_NOT_FOUND. */
+  /** @internal Returns the applied index of the local replica. Throws DL_ERR_SHARD_NOT_FOUND. */
   appliedIndex(shardId: ShardId): Index {
     return this.calls.found(shardId).rsm.applied;
   }
 
-  /** Calls of the replicated objects on this host, once they are attached. @internal */
+  /** The replicated objects of this host. Undefined until `attachObjects` is called. @internal */
   get objects(): AttachedObjects | undefined {
     return this.#objects;
   }
 
-  /** From now on the host's gRPC service passes calls of objects to these. @internal */
+  /** Sets the replicated objects to which the host's gRPC service passes calls of objects. @internal */
   attachObjects(objects: AttachedObjects): void {
     this.#objects = objects;
   }
@@ -825,7 +840,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Records the address of another host. The highest incarnation wins. Needed if hosts known by id all move at once.
+   * Records the address of another host. The address with the highest incarnation wins. You need this if members are
+   * identified by host id and all their hosts change their addresses at the same time.
    */
   learnAddress(hostId: HostId, raftAddress: string, incarnation: number): void {
     this.parts.addressBook.learn(hostId, raftAddress, incarnation);

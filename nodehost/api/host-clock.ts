@@ -15,11 +15,17 @@ import type { Membership } from "../../shared/types/membership.js";
 import type { PeerClocks } from "../peers/peer-clocks.js";
 import type { HelloClock } from "../transport/index.js";
 
-/** Number of replies that are kept. The one with the shortest round trip sets the time, as it is the most exact. */
+/**
+ * Number of time samples from the masters that are kept. The one with the shortest round trip is the most exact, and is
+ * used.
+ */
 const SAMPLES = 8;
 /** A warning is logged if the machine's clock differs from the agreed time by more than this. */
 const DIFFERENCE_MS = 1_000;
-/** Shards wait this long for the time of the masters, which is based on more clocks than their voters have. */
+/**
+ * After the host's start, shards wait this long for the masters' time before they derive a time from their voters. The
+ * masters' time is preferred because it is based on more clocks.
+ */
 const WAIT_MAX_MS = 5_000;
 
 interface Sample {
@@ -36,11 +42,11 @@ export interface Fallback {
   ): { readonly replicaId: ReplicaId; readonly raft: { readonly membership: Membership } } | undefined;
 }
 
-/** The time for one replica. */
+/** The clock that one replica uses. */
 export interface ReplicaTime {
   /** Milliseconds since 1970. Nothing irreversible may depend on it before `knowsTime`. */
   time(): number;
-  /** Once true, it stays so. */
+  /** True if `time` can be relied on. Once it is true, it stays true. */
   knowsTime(): boolean;
 }
 
@@ -69,7 +75,7 @@ export class HostClock {
     return Math.max(0, Math.floor(this.#env.wallClockMs()));
   }
 
-  /** The time, if it is that of the masters; otherwise 0. */
+  /** The current time if it was learned from the masters, and otherwise 0. */
   get learnedMs(): number {
     return this.#samples.length > 0 ? Math.max(0, this.now()) : 0;
   }
@@ -84,12 +90,15 @@ export class HostClock {
     return Math.floor(this.#env.now() + this.#offsetMs);
   }
 
-  /** What this host tells its peers in a handshake. */
+  /** Returns the clock reading that this host sends to its peers in a handshake. Undefined without masters. */
   hello(): HelloClock | undefined {
     return this.#fallback && { timeMs: Math.max(0, this.now()), machine: machineOf(this.#fallback.host) };
   }
 
-  /** Runs for each call of an object, so it compares the voters' clocks again only after a change. */
+  /**
+   * Returns the clock of the shard's local replica. Every call of an object reads that clock, so the voters' clocks are
+   * compared again only after the membership or a peer's clock has changed.
+   */
   ofReplica(shardId: ShardId): ReplicaTime {
     const fallback = this.#fallback;
     let counted: { readonly membership: Membership; readonly changes: number } | undefined;
@@ -112,7 +121,7 @@ export class HostClock {
     };
   }
 
-  /** Call it if the masters answer, but never tell a time. */
+  /** Lets the shards use this host's time as it is. Call it if the masters answer, but their replies have no time. */
   expectNoTime(): void {
     this.#isTrusted = true;
   }
@@ -122,7 +131,8 @@ export class HostClock {
     const nowMs = this.#env.now();
     const roundTripMs = nowMs - askedMs;
     const sample = { offsetMs: timeMs + roundTripMs / 2 - nowMs, roundTripMs };
-    // When the masters correct their time, an older reply with a shorter round trip must not keep the wrong one.
+    // Drop the samples that contradict the new sample. Otherwise, after the masters have corrected their time, an older
+    // sample with a shorter round trip would keep the wrong time in use.
     const fits = (old: Sample): boolean =>
       Math.abs(old.offsetMs - sample.offsetMs) <= (old.roundTripMs + roundTripMs) / 2 + DIFFERENCE_MS;
     this.#samples = [...this.#samples.filter(fits), sample].slice(-SAMPLES);

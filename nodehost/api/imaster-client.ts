@@ -6,7 +6,9 @@ import type { HostRequest, HostResult, NodeHostInfo, RegistryView } from "../../
 import type { ShardId } from "../../shared/types/ids.js";
 import type { CallOptions } from "./call-options.js";
 
-/** How a host reaches its masters. Give `master.client` your own one if your masters do not use NATS. */
+/**
+ * How a host reaches its masters. If your masters do not use NATS, implement it and pass a factory as `master.client`.
+ */
 export interface IMasterClient {
   /** Name of this type of client. */
   readonly name: string;
@@ -46,7 +48,7 @@ export interface MasterClientHost {
   refuseDirectory(code: string, detail: string): void;
   /** Records the address of a host from the registry. The highest incarnation wins. */
   learnAddress(hostId: string, raftAddress: string, incarnation: number): void;
-  /** Takes a part of the registry, for clients that ask this host for the locations of shards. */
+  /** Passes a part of the registry to the host, for clients that ask the host for the locations of shards. */
   learnRegistry(view: RegistryView): void;
   /**
    * Sets the time on which the hosts agree, in milliseconds since 1970. `askedMs` is the time at which the request was
@@ -64,11 +66,15 @@ export interface MasterClientHost {
    */
   setSnapshotRate?(bytesPerSecond: number): void;
   /**
-   * Tells the host the deployment's current feature level. From level 3 on, it refuses older hosts permanently, and its
-   * objects use what that level allows. Resolves when the host has stored the level; never rejects.
+   * Tells the host the deployment's current feature level. From level 3 on, the host permanently refuses hosts of older
+   * versions, and its objects use the features that the level allows. Resolves when the host has stored the level;
+   * never rejects.
    */
   learnFeatureLevel?(level: number): Promise<void>;
 }
 
-/** Creates the client of a host. For a new data directory a first one is created to ask for the deployment. */
+/**
+ * Creates the master client of a host. With a new data directory it is called one more time, before the host opens, for
+ * a client that only asks for the deployment id.
+ */
 export type MasterClientFactory = (host: MasterClientHost) => IMasterClient;

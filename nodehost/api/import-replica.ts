@@ -49,7 +49,7 @@ export interface ImportedReplica {
 export interface ImportReport {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
-  /** "" if the directory is new and nothing was done. */
+  /** The id of the host. "" if its data directory is new and nothing was imported. */
   readonly hostId: HostId;
   readonly app: string;
   readonly index: Index;
@@ -104,7 +104,7 @@ export async function importInto(
   return { ...report, done: true };
 }
 
-/** Report of an import that is not done yet. */
+/** Builds the report of an import that has not been carried out yet. */
 export function reportOf({ replicaId }: ImportedReplica, { description, before, after }: ImportPlan): ImportReport {
   const { shardId, app, index, term, exportedAtMs } = description;
   const what = { shardId, replicaId, app, index, term, exportedAtMs, before, after };
@@ -152,7 +152,10 @@ export function usedIds(m: Membership): Set<ReplicaId> {
   return used;
 }
 
-/** An interrupted or repeated import may continue. Any other replica with this id would let the id vote twice. */
+/**
+ * Throws unless the replica that is already stored here was imported from the same export. An interrupted or repeated
+ * import may continue, but replacing any other replica with this id would let the id vote twice.
+ */
 function checkSameImport({ logDb }: ImportPlace, { replicaId }: ImportedReplica, { description }: ImportPlan): void {
   const { shardId, index, term } = description;
   const snapshot = logDb.state({ shardId, replicaId })?.snapshot;
@@ -168,8 +171,8 @@ function checkOwnTarget({ members, replicaId }: ImportedReplica, hostId: HostId)
 }
 
 /**
- * The snapshot file is complete and synced before the record is appended. Without the record the import has not
- * happened.
+ * Stores the imported replica: first its snapshot file, complete and synced, and then its bootstrap record in the log.
+ * Without that record, the import has not happened.
  */
 async function land(place: ImportPlace, options: ImportedReplica, plan: ImportPlan): Promise<void> {
   const { shardId, kind, app, index, term, sizeBytes } = plan.description;

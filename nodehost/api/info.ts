@@ -16,12 +16,12 @@ export interface NodeHostState {
   readonly clusterInfo: readonly ClusterInfo[];
   readonly logInfo: readonly LogInfo[];
   readonly log: ReturnType<LogDb["metrics"]>;
-  /** Log sequence that was recovered at this start, and the highest one that is durable. */
+  /** The sequence number of the host's log that was recovered at this start, and the highest that is durable now. */
   readonly recoveredSequence: number;
   readonly durableSequence: number;
   /** Empty, or the error code and reason why no replica in this directory may run: it is outdated or used twice. */
   readonly directoryFault: string;
-  /** True while the disk is full but for its reserve. `refusal` of each replica says what that means for its writes. */
+  /** True while the disk has no free space except its reserve. Each replica's `refusal` says if it refuses writes. */
   readonly diskFull: boolean;
   readonly transport: ReturnType<Transport["stats"]>;
 }
@@ -129,8 +129,8 @@ function logInfoList(logDb: LogDb): LogInfo[] {
 }
 
 /**
- * Hosts that have sent nothing for at least `overMs`, among those with members of shards that are led here. A host that
- * sends anything is not silent, even if one of its replicas does not run.
+ * Returns the hosts that have sent nothing for at least `overMs`, among the hosts with members of shards whose leader
+ * is on this host. A host that sends anything is not silent, even if one of its replicas does not run.
  */
 export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { target: string; silentMs: number }[] {
   const silences = peersOfLeaders(engine).map(({ target, heardMs }) => ({
@@ -141,8 +141,9 @@ export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { ta
 }
 
 /**
- * The silent peers for a report to the masters. They include those that have missed an election timeout, so that the
- * masters can add up short outages. A stall of this process is no evidence against a peer.
+ * Returns the silent peers for a report to the masters. Besides the peers that have been silent for `overMs`, it
+ * includes those that have been silent for an election timeout, so that the masters can add up short outages. That
+ * timeout counts from the last stall of this process, because such a stall is no evidence against a peer.
  */
 export function missedPeers(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {
@@ -158,7 +159,7 @@ type Leaders = Pick<Engine, "replicas" | "hosts">;
 interface PeerOfLeaders {
   readonly target: Target;
   heardMs: TimeMs;
-  /** The shortest election timeout of the shards that it shares with the leaders here. */
+  /** The shortest election timeout among the shards that have their leader on this host and a member on the peer. */
   timeoutMs: number;
 }
 

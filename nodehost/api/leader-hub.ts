@@ -1,6 +1,6 @@
 /**
- * Streams of leader changes. A subscriber first gets the current state, then the changes. For each shard only the
- * latest update waits.
+ * Streams of leader changes. A subscriber first gets the current state, then the changes. If a subscriber reads slowly,
+ * only the latest unread update of each shard is kept.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { WaitingIterator } from "../../shared/waiting-iterator.js";

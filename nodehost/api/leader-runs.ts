@@ -3,7 +3,7 @@
  * needs no polling, and does not keep its shard from quiescing.
  *
  * Invariants:
- * - A run begins only when the replica leads and has applied an entry of its own term, and with it all earlier ones.
+ * - A run begins only when the replica leads and has applied an entry of its own term, and thus all earlier entries.
  * - A replica has at most one run whose signal is not aborted.
  * - A run's proposals are appended only in its term. The engine checks that, because the signal aborts a moment after
  *   the leadership has ended, and a proposal may be queued by then.
@@ -26,7 +26,7 @@ const RETRY_MS_MAX = 30_000;
 /** The backoff starts over after a run that has lasted this long. */
 const HEALTHY_RUN_MS = 60_000;
 
-/** The runs of all replicas of a host. */
+/** Manages the `whileLeader` calls of all replicas of a host. */
 export class LeaderRuns {
   readonly #env: Env;
   /** Created with the first replica that has a `whileLeader`. */
@@ -69,16 +69,16 @@ interface RunnerParts {
   readonly meter: RunMeter;
 }
 
-/** The runs of one replica. */
+/** Starts, aborts and retries the `whileLeader` calls ("runs") of one replica. */
 class Runner {
   readonly #replica: Replica;
   readonly #whileLeader: WhileLeader;
   readonly #parts: RunnerParts;
-  /** The term in which runs may take place now; 0 if there is none. */
+  /** The term in which the replica is currently leader and may run `whileLeader`; 0 if it may not. */
   #term: Term = 0;
-  /** Aborts the latest run. */
+  /** Aborts the signal of the latest `whileLeader` call. */
   #controller: AbortController | undefined;
-  /** Begins the next run. */
+  /** The timer that starts the next `whileLeader` call. */
   #timer: TimerHandle | undefined;
   #failures = 0;
 
@@ -88,7 +88,10 @@ class Runner {
     this.#parts = parts;
   }
 
-  /** Follows the state of the replica. Called during turns, so a run begins only afterwards. */
+  /**
+   * Starts or aborts `whileLeader` to match the replica's Raft state. The engine calls this method from its processing
+   * loop, so `whileLeader` itself is started later, from a timer.
+   */
   update(): void {
     const { raft, rsm, working } = this.#replica;
     const term = working && raft.role === "leader" && rsm.appliedTerm === raft.term ? raft.term : 0;
@@ -108,7 +111,7 @@ class Runner {
 
   async #run(term: Term): Promise<void> {
     const { env, meter } = this.#parts;
-    // The core may have stepped down since the replica's last turn.
+    // Raft may have stepped down since the engine last called `update`.
     this.update();
     if (this.#term !== term) return;
     this.#controller = new AbortController();
@@ -135,7 +138,7 @@ class Runner {
     meter.errors.add(1);
     logger.error({ ...logFieldsOf(error), retryInMs }, "whileLeader threw an error, and will be called again");
     this.#timer = env.timers.after(retryInMs, () => void this.#run(term));
-    // The failed run may have left timers or other work behind.
+    // Abort the signal, because the failed call may have left timers or other background work running.
     this.#abort();
   }
 

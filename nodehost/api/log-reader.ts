@@ -1,9 +1,11 @@
 /**
  * Reads the log of one replica, for auditing and for feeding other systems.
  *
- * Invariants: it only returns committed and durable entries; it belongs to one start of the replica. It turns off the
- * snapshots that the log's size in bytes would trigger, but does not keep entries from being compacted: a reader that
- * falls behind gets DL_ERR_OUT_OF_RANGE.
+ * Invariants: a reader only returns committed and durable entries, and it stops working when its replica stops, even if
+ * the replica is started again.
+ *
+ * Once a replica has a reader, the size of its log in bytes no longer triggers snapshots. But a reader does not keep
+ * entries from being compacted: if it falls behind, it gets DL_ERR_OUT_OF_RANGE.
  */
 
 import type { Env } from "../../shared/env/env.js";

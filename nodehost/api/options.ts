@@ -36,8 +36,8 @@ export interface NodeHostOptions {
   readonly hostId?: HostId;
   /**
    * Integer ≥ 1. The host refuses messages and data of other deployments. Default: the value stored in `dataDir`. A new
-   * directory gets the id of the masters, or 1 without masters. If the masters do not answer in time, it has the id 1
-   * until they do, or permanently if a replica starts before.
+   * directory gets the deployment id of the masters, or 1 without masters. If the masters do not answer in time, the
+   * directory has the id 1 until they do. If a replica starts before they answer, it keeps the id 1 permanently.
    */
   readonly deploymentId?: number;
   /** Length of a Raft tick in milliseconds, about the round trip time between hosts; 1 to 60,000. Default 50. */
@@ -67,8 +67,8 @@ export interface NodeHostOptions {
   /** Limits of this host; each has a default. */
   readonly limits?: HostLimits;
   /**
-   * Also resolves `RequestState.committed` of proposals, before they are applied. Adds a check for each one. Default
-   * false.
+   * If true, `RequestState.committed` of a proposal resolves at the commit, before the command is applied. This adds a
+   * check for each proposal. Default false.
    */
   readonly notifyCommit?: boolean;
   /**
@@ -77,8 +77,9 @@ export interface NodeHostOptions {
    */
   readonly sessionTimeoutMs?: number;
   /**
-   * Time between two background checks of the newest snapshots, and of the records of objects on disk and of `kv-disk`,
-   * against their checksums. At least 1,000 milliseconds, or 0 for no check. Default: 7 days, and 0 with `files`.
+   * Time between two background checks of the stored data against its checksums. A check covers each replica's newest
+   * snapshot, and the records of on-disk objects and of `kv-disk`. At least 1,000 milliseconds, or 0 for no check.
+   * Default: 7 days, and 0 with `files`.
    */
   readonly dataCheckIntervalMs?: number;
   /** Receives all counters, gauges and histograms, in addition to `writeHealthMetrics`. Default: none. */
@@ -116,8 +117,8 @@ export interface HostLimits {
 /** How a host connects to its masters. The options for credentials and TLS apply if `nats` names servers. */
 export interface MasterLink extends NatsAccess {
   /**
-   * URLs of NATS servers, or a bus, which the caller must close. With `client` it is optional and may be any text: the
-   * host does not connect to it, and passes it to the client's methods as `url`. There is no default.
+   * URLs of NATS servers, or a bus, which the caller must close. With `client` it is optional and may be any string:
+   * the host does not connect to it, and passes it to the client's methods as `url`. There is no default.
    */
   readonly nats?: string | readonly string[] | Bus;
   /** Creates the client for the masters. Default: a client on NATS. */

@@ -1,4 +1,4 @@
-/** The parts of an open host, as its calls and services see them. `openParts` creates them. */
+/** The components of an open host, which its methods and services use. `openParts` creates them. */
 import type { Env } from "../../shared/env/env.js";
 import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import type { Files } from "../../shared/files/port.js";
@@ -28,16 +28,21 @@ export interface Parts {
   readonly reader: DataReader;
   readonly leaders: LeaderHub;
   readonly leaderRuns: LeaderRuns;
-  /** The warnings about state machines that were already given, because all replicas of an app have the same ones. */
+  /**
+   * The warnings about state machines that were already logged. All replicas of an app would repeat the same warnings.
+   */
   readonly machineWarnings: Set<string>;
   readonly events: EventHub;
   readonly contacts: PeerContacts;
   readonly level: HostLevel;
   readonly clock: HostClock;
-  /** Set if the host has the default deployment id, which nobody has chosen. Replaces it, durably first. */
+  /**
+   * Replaces the host's deployment id, after storing the new id durably. Defined only if the host has the default id
+   * because no id was configured.
+   */
   readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
   /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
   readonly refuse: (refusal: DirectoryRefusal) => void;
-  /** Rejects with DL_ERR_TIMEOUT if it takes longer; see cleanup-stack.ts. */
+  /** Closes all components. Rejects with DL_ERR_TIMEOUT if that takes longer than `timeoutMs`; see cleanup-stack.ts. */
   close(timeoutMs: number): Promise<void>;
 }

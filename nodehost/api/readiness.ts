@@ -1,6 +1,7 @@
 /**
- * Decides when a host or master that has just opened is ready, which means that a rolling restart may stop the next one:
- * each replica with data here runs and has caught up once, and messages pass to and from its peers.
+ * Decides when a host or master that has just opened is ready, which means that a rolling restart may stop the next
+ * process. It is ready when each replica with data here runs and has caught up once, and messages pass to and from its
+ * peers.
  *
  * A replica without a leader cannot catch up. If its shard has lost the quorum, waiting would block every rollout. If
  * this host is cut off from the leader, stopping the next host would cost the quorum. `#leaderWaitMs` tells them apart.
@@ -17,11 +18,17 @@ import type { Calls } from "./calls.js";
 const CHECK_MS = 100;
 /** With more pending replicas than this, checks are proportionally less frequent. */
 const REPLICAS_PER_CHECK = 1_000;
-/** A read wakes its shard. Thousands at once would stall the host for long enough to cause elections. */
+/**
+ * Maximum number of concurrent reads that test whether a replica has caught up. A read wakes its quiesced shard, and
+ * thousands at once would stall the host for long enough to cause elections.
+ */
 const READS_MAX = 256;
-/** The shortest wait for a leader, in election timeouts. An election begins within two. */
+/** The minimum time to wait for a leader, in election timeouts. An election begins within two timeouts. */
 const LEADERLESS_TIMEOUTS = 3;
-/** The wait for a problem that may be a peer's and not this host's. It outlasts the usual DNS cache of 30 s. */
+/**
+ * How long the host stays unready for a problem whose cause may be a peer and not this host. It is longer than the
+ * usual DNS cache time of 30 s.
+ */
 export const UNCERTAIN_WAIT_MS = 60_000;
 const NAMED_MAX = 20;
 /** Faults of replicas that are no longer members of their shard. */
@@ -42,7 +49,7 @@ export interface ReadinessOptions {
 interface Pending {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
-  /** When it was first seen running, or last seen with a leader. Undefined until it runs. */
+  /** When the replica was first seen running, or last had contact with a leader. Undefined until it runs. */
   contactMs: TimeMs | undefined;
   isReading: boolean;
 }
@@ -82,7 +89,7 @@ export class Readiness {
     return this.#why;
   }
 
-  /** A replica is stored before it runs. True if `why` names this shard only for that reason. */
+  /** True if the shard's replica is stored, and appears in `why` only because its start is still in progress. */
   isStarting(shardId: ShardId): boolean {
     return this.#starting.has(shardId);
   }
@@ -113,7 +120,7 @@ export class Readiness {
     this.#conclude([...failed, ...behind]);
   }
 
-  /** `lines` names the replicas that the host waits for. */
+  /** Updates `why`, or declares the host ready. `lines` has one line for each replica that the host waits for. */
   #conclude(lines: readonly string[]): void {
     const { engine, env } = this.#options;
     const peers = [...this.#peers];
@@ -155,7 +162,10 @@ export class Readiness {
     return "is starting";
   }
 
-  /** Empty once the wait for a leader has ended. The replica stays pending then, because a leader may still appear. */
+  /**
+   * Returns why a running replica keeps the host unready, or "" if it does not. The result is also "" once the wait for
+   * a leader has timed out. The replica then stays in `#pending`, because a leader may still appear.
+   */
   #whyBehind(pending: Pending, replica: Replica, isIsolated: boolean): string {
     const nowMs = this.#options.env.now();
     const knowsLeader = replica.serving && replica.raft.leaderId !== 0;
@@ -181,15 +191,18 @@ export class Readiness {
     const states = peers.map((peer) => this.#stateOf(peer));
     const quorum = quorumSize(replica.raft.membership);
     const stopped = states.filter((state) => state === "stopped").length;
-    // No leader can exist. In a cold start, the stopped peers may be started only after this host is ready. A replica
-    // that is held at its first start may need an answer from every member.
+    // Do not wait if no leader can exist. When a whole cluster starts, the stopped peers may be started only after this
+    // host is ready. A replica that may not take part yet at its first start (`hold`) may need an answer from every
+    // member.
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));
     return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : UNCERTAIN_WAIT_MS;
   }
 
-  /** If the network works, a name that cannot be resolved belongs to a peer that has not started. */
+  /**
+   * Returns the peer's state. If its name cannot be resolved although the network works, the peer counts as stopped.
+   */
   #stateOf(peer: Target): PeerState {
     const { engine, hasNetwork } = this.#options;
     const state = engine.reachability.stateOf(peer);
@@ -202,7 +215,10 @@ export class Readiness {
     return state === "outboundOnly" || state === "inboundOnly";
   }
 
-  /** A read point completes when the replica has applied all that the leader had committed. */
+  /**
+   * Tests with a read index whether the replica has caught up. The request completes when the replica has applied
+   * everything that the leader had committed.
+   */
   #read(pending: Pending): void {
     pending.isReading = true;
     this.#reads += 1;

@@ -1,7 +1,7 @@
 /**
- * A refused request ends immediately, so a loop that awaits it and tries again would run in microtasks for ever. The
- * host would never get the turn of the event loop in which the reason can end. So after a few refusals, further ones
- * are delivered in the next turn.
+ * Keeps a retry loop from blocking the event loop. A refused request settles immediately, so a loop that awaits it and
+ * tries again would run in microtasks forever. The host could then never do the work that ends the cause of the
+ * refusal. So after `IMMEDIATE_MAX` refusals, further refusals are delivered in the next event loop iteration.
  */
 import type { Timers } from "../../shared/env/env.js";
 
@@ -16,7 +16,7 @@ export class RefusalPace {
     this.#timers = timers;
   }
 
-  /** Counts a refusal. Resolves when its caller may learn of it; undefined if that is now. */
+  /** Counts a refusal. Returns a promise to await before the caller is told, or undefined if it may be told now. */
   next(): Promise<void> | undefined {
     if (++this.#count <= IMMEDIATE_MAX) return undefined;
     this.#nextTurn ??= new Promise((resolve) => {

@@ -21,8 +21,8 @@ type ReadPage = (afterShardId: ShardId) => Promise<RegistryView>;
 const OLDER_MAX = 5;
 
 /**
- * Maximum number of shards that a host without clients stores, about 5 MB. They serve clients that connect while the
- * masters are unreachable.
+ * Maximum number of shards that are stored while no client has asked for the registry, about 5 MB. These entries serve
+ * clients that connect while the masters are unreachable.
  */
 const UNASKED_SHARDS_MAX = 10_000;
 
@@ -44,7 +44,7 @@ export class RegistryFeed {
     this.#readPage = readPage;
   }
 
-  /** Takes the leaders that local replicas know. Returns when the host closes. */
+  /** Records the leader changes that local replicas observe. Resolves when the host closes. */
   async follow(leaders: AsyncIterable<LeaderUpdate>): Promise<void> {
     for await (const { shardId, leaderId, term } of leaders) {
       this.#table.learnLeader(shardId, { replicaId: leaderId, term });
@@ -68,12 +68,12 @@ export class RegistryFeed {
     return this.#table.hostsOf(shardId);
   }
 
-  /** API addresses of all hosts that this one has heard of. */
+  /** Returns the API addresses of all hosts in this host's copy of the registry. */
   apiAddresses(): string[] {
     return [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []);
   }
 
-  /** Undefined if the host `hostId` is unknown here, or was removed. */
+  /** Returns the API address of a host. Undefined if that host is unknown here, or was removed. */
   apiAddressOf(hostId: HostId): string | undefined {
     return this.#table.hosts.get(hostId)?.apiAddress;
   }
@@ -86,7 +86,7 @@ export class RegistryFeed {
     return this.#table.isComplete ? "" : undefined;
   }
 
-  /** Takes an update that the masters have published. */
+  /** Applies an update that the masters have published. */
   take(view: RegistryView): void {
     if (!this.#isWanted && this.#table.shards.size >= UNASKED_SHARDS_MAX) return;
     this.#older = view.revision < this.#table.revision ? this.#older + 1 : 0;

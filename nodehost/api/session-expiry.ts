@@ -3,8 +3,8 @@
  * they survive a change of leader. The leader proposes the entry with which a client closes its session; only that
  * entry changes replicated state. A use that races with it is either applied before it or refused after it.
  *
- * Invariant: a session is closed only after a whole timeout without an applied use. Ages count periods of a timer, so
- * a stall of the process adds one period at most.
+ * Invariant: a session is closed only after a whole timeout in which none of its proposals was applied. Ages are
+ * counted in timer periods, not by the clock, so a stall of the process adds at most one period.
  */
 
 import type { Env, TimerHandle } from "../../shared/env/env.js";
@@ -24,7 +24,7 @@ export class SessionExpiry {
   readonly #env: Env;
   readonly #timer: TimerHandle | undefined;
   readonly #expired: { add(value?: number): void };
-  /** The last index of each replica's log when its sessions last aged. */
+  /** The last index of each replica's log at the time when the ages of its sessions were last increased. */
   readonly #agedAt = new WeakMap<Replica, Index>();
   /** Leaders that may have expired sessions. Not empty exactly while `#closeDue` runs. */
   readonly #due = new Set<Replica>();
@@ -60,7 +60,9 @@ export class SessionExpiry {
     if (!isClosing) void this.#closeDue();
   }
 
-  /** After a failure, a replica waits for the next period. */
+  /**
+   * Closes the expired sessions of the leaders in `#due`. After a failure, a replica is skipped until the next period.
+   */
   async #closeDue(): Promise<void> {
     for (const replica of this.#due) {
       while (replica.raft.role === "leader") {

@@ -8,7 +8,9 @@
  *   session.proposalCompleted()                               // the next proposal may follow
  *   await host.syncCloseSession(session)
  *
- * Invariant: a session has one proposal in flight. A series has one command until it is answered or given up.
+ * A series is one command together with its retries, and has its own `seriesId`.
+ *
+ * Invariant: a session has at most one proposal in flight. A series keeps its command until it is answered or given up.
  */
 import { OpError } from "../../shared/errors.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
@@ -75,7 +77,7 @@ export class Session implements SessionState {
     return session;
   }
 
-  /** Series of the next proposal or of its retry; 0 for a no-op session. */
+  /** The sequence number that identifies the next proposal and its retries (a "series"); 0 for a no-op session. */
   get seriesId(): number {
     return this.#seriesId;
   }
@@ -145,7 +147,10 @@ export class Session implements SessionState {
     this.#inFlight = true;
   }
 
-  /** @internal `registeredAt` is the shard's answer; undefined if the request failed or its outcome is unknown. */
+  /**
+   * @internal Ends the request that opens or closes the session. `registeredAt` is the shard's answer; undefined if the
+   * request failed or its outcome is unknown.
+   */
   endTransition(registeredAt: number | undefined): void {
     this.#inFlight = false;
     if (registeredAt === undefined) return;

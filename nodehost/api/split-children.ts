@@ -1,6 +1,7 @@
 /**
- * Makes the replicas of new shards from this host's sealed replica of their parent (docs/internals/splitting.md). The
- * parent's state is read once, and streams into the first snapshots of all children.
+ * Creates the local replicas of a split's new shards (the children) from the local replica of the shard that is split
+ * (the parent). The parent must be sealed, so that its state is final; see docs/internals/splitting.md. That state is
+ * read once, and is streamed into the first snapshots of all children.
  *
  * Invariants: all replicas of a child begin with the same index, term and members. A snapshot is complete and synced
  * before its record is appended; without the record the replica does not exist.
@@ -19,11 +20,17 @@ type Chunks = AsyncIterable<Uint8Array>;
 
 /** Lets a host read the phase of a split, and make the snapshots of its children. */
 export interface SplitObjects {
-  /** Undefined unless a replica of objects runs here. `sealedIndex` is where the children begin. */
+  /**
+   * Returns the state of the shard's split. Undefined unless a replica with objects runs here. `sealedIndex` is the log
+   * index at which the new shards begin.
+   */
   splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
-  /** Says why the shard could not be sealed soon. Only the replica that runs its commands knows that. */
+  /** Describes the backlog that would keep the shard from being sealed soon, if any. Only the runner knows it. */
   backlogOf(shardId: ShardId): string | undefined;
-  /** Throws before the first byte unless the payload comes from a shard that is sealed under this split id. */
+  /**
+   * Converts the parent's snapshot payload to the payload of one new shard. Throws before the first byte unless the
+   * parent is sealed under this split id.
+   */
   childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
 }
 
@@ -42,7 +49,7 @@ interface Birth {
 }
 
 const FIRST_TERM = 1;
-/** A child may be this far behind in writing its snapshot before the parent's stream waits for it. */
+/** The bytes that may wait to be written to a child's snapshot. Above this, reading the parent's snapshot pauses. */
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
 /** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
@@ -98,8 +105,9 @@ async function land({ parts, order, parent, index }: Birth, place: StoppedShard,
 }
 
 /**
- * Keeps reading while the sink writes. Otherwise each block of either child would stop the parent's stream for a round of
- * the event loop. The chunks must stay valid. No write is in flight when the promise settles.
+ * Writes the chunks to the sink, and keeps reading while a write is in flight. Otherwise each write to a child's
+ * snapshot would stall the parent's stream for an event loop iteration. The source must not reuse the buffers of its
+ * chunks. No write is in flight when the promise settles.
  */
 export async function writeBehind(chunks: Chunks, sink: SnapshotSink): Promise<void> {
   const writes: { readonly done: Promise<void>; readonly bytes: number }[] = [];
@@ -124,7 +132,8 @@ export async function writeBehind(chunks: Chunks, sink: SnapshotSink): Promise<v
 }
 
 /**
- * Gives each chunk to all readers, and takes the next one when all have asked for it. If one reader fails, all fail.
+ * Shares one stream among several readers. Every reader gets every chunk, and the next chunk is read only when all
+ * readers have asked for it. If one reader fails, all fail.
  */
 class SharedChunks {
   readonly #source: AsyncIterator<Uint8Array>;

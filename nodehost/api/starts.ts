@@ -70,7 +70,7 @@ export function appMachine(app: App, config: ReplicaConfig): MachineSpec {
 
 export const WITNESS: MachineSpec = { app: "", kind: "witness", make: undefined };
 
-/** Checks the form of arguments that callers without types may confuse. */
+/** Checks the types of `initialMembers` and `config`, which callers in plain JavaScript may confuse. */
 export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initialMembers" | "config">): void {
   checkMembers("initialMembers", initialMembers);
   const given: unknown = config;
@@ -97,7 +97,10 @@ export async function startReplica(parts: Parts, start: ReplicaStart): Promise<v
   );
 }
 
-/** Logs the stack of a factory that throws, because the masters, which start most replicas, only get its message. */
+/**
+ * Wraps a state machine factory, to validate its result and to log the stack if it throws. The masters, which start
+ * most replicas, only get the error's message.
+ */
 function checkedMake(
   { env, machineWarnings }: Parts,
   make: (place: MachinePlace) => Promise<Machine>,
@@ -137,7 +140,7 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     });
   let noRoom: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    // Only on-disk machines need `noRoom`, and holding it keeps the whole closure of this start in memory.
+    // Only on-disk state machines need the `noRoom` callback, which keeps the whole closure of this start in memory.
     if (spec.kind === "onDisk") noRoom = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });
@@ -149,7 +152,7 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
   void full.then(() => startWithRoom(engine, replica, { spec, again }));
 }
 
-/** Earlier automatic restarts of a replica. */
+/** The state that is carried from one automatic restart of a replica to the next. */
 interface Again {
   readonly logger: Logger;
   /** Called after the first start, and after each restart. */
@@ -160,7 +163,8 @@ interface Again {
 }
 
 /**
- * Waits before the restart. Meanwhile the replica takes part in its shard, and its state machine answers stale reads.
+ * Restarts a replica whose state machine found the disk full, after a backoff. Until the restart, the replica takes
+ * part in its shard, and its state machine answers stale reads.
  */
 async function startWithRoom(
   engine: Engine,
@@ -204,7 +208,7 @@ async function startAgain(
   }
 }
 
-/** Returns false if the disk is still full. */
+/** Tries to start the replica. Returns false if the disk is still full. */
 async function startsWithRoom(engine: Engine, spec: StartSpec, again: Again): Promise<boolean> {
   try {
     await startInEngine(engine, spec, again);

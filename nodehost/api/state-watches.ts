@@ -1,15 +1,15 @@
 /**
- * Watched queries: asks the state machine again when its state has changed. So every kind of state machine can be
+ * Implements watches by running the query again whenever the state has changed. So every kind of state machine can be
  * watched, also in a worker thread, and a slow reader costs nothing.
  *
  * Invariants:
- * - A reader never goes back in time. The first value is a linearizable read, and the others come from the same start
- *   of the same replica, whose state only moves forward.
- * - A reader does not mistake stale state for current: a replica that has not heard from a leader for an election
- *   timeout ends its watches. So does one that hears its leader and cannot follow it. Heartbeats do not tell how far a
- *   replica is behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
- * - A watch keeps no large answer. So the answers do not pass through a generator, which keeps its variables while it
- *   waits.
+ * - A reader never goes back in time. The first value is a linearizable read. Later values come from the same replica,
+ *   without a restart in between, so its state only moves forward.
+ * - A reader does not mistake stale state for current. A replica ends its watches if it has not heard from a leader for
+ *   an election timeout, or if it hears from its leader but cannot keep up. Heartbeats do not tell how far a replica is
+ *   behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
+ * - A watch keeps no large answer in memory. Answers therefore do not pass through a generator, which would keep its
+ *   variables while it waits.
  */
 
 import { createHash } from "node:crypto";
@@ -29,8 +29,9 @@ import { type Calls, completed } from "./calls.js";
 /** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
 const POLL_MS = 100;
 /**
- * Time limit of the read that checks a replica, in election timeouts. It is long, because a healthy replica also
- * applies nothing while its machine is saved. A full disk fails the read immediately.
+ * Timeout of the linearizable read that checks whether a replica keeps up, in election timeouts. It is long, because a
+ * healthy replica also applies nothing while its state machine saves a snapshot. A full disk fails the read
+ * immediately.
  */
 const CHECK_TIMEOUTS = 10;
 /**
@@ -38,14 +39,17 @@ const CHECK_TIMEOUTS = 10;
  * second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
-/** A query that takes longer is background work: it gets the time that the host's calls leave (slicer.ts). */
+/** A query that takes longer than this runs at background priority, in the time that calls leave free (slicer.ts). */
 const COSTLY_MS = 0.5;
 /**
  * A query that finds the same answer again was wasted, so its watch pauses for a multiple of the query's duration. The
  * multiple grows with the number of such watches. It is limited, so that many watches do not lag on an idle host.
  */
 const WASTE_PAUSE = { perWatch: 9, max: 50 };
-/** A process that was frozen during a query must not silence its watch for minutes. */
+/**
+ * Upper limit of the pause after a costly query. Without it, a process that was frozen during a query would pause the
+ * watch for minutes.
+ */
 const COST_PAUSE_MAX_MS = 10_000;
 /** For an answer that is longer than this, a watch remembers only a hash. */
 const KEPT_LENGTH_MAX = 1024;
@@ -57,7 +61,10 @@ export interface WatchOptions extends CallOptions {
    * shard's state is older, which only happens after the restore of a backup.
    */
   readonly after?: Index;
-  /** Runs each query, for readers whose answers wait in the memory of this host. @internal */
+  /**
+   * A wrapper around each query. Readers whose answers wait in this host's memory use it to limit that memory.
+   * @internal
+   */
   readonly lookUp?: LookUp;
 }
 
@@ -125,7 +132,7 @@ class Reader {
 
 interface Watched {
   readonly readers: Set<Reader>;
-  /** For first queries, and for those that were cheap the last time. */
+  /** The queue for the first query of each watch, and for queries that were cheap on their previous run. */
   readonly queue: ShardQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
@@ -225,13 +232,17 @@ export class StateWatches {
 
   #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: LookUp): Promise<unknown> {
     const ask = (): unknown => this.#ask(replica, query, reader);
-    // Most changes of a shard concern other objects. Those checks cost nothing, and must not wait behind costly queries.
+    // Most changes of a shard concern other objects than the watched one, and the query then returns UNCHANGED at no
+    // cost. Such queries must not wait behind costly queries.
     const wasCheap = reader.costMs <= COSTLY_MS || reader.result === "skipped";
     const queue = wasCheap ? this.#watched.get(replica)?.queue : undefined;
     return queue === undefined ? lookUp(() => this.#askInBackground(ask)) : queue.call(ask, undefined, lookUp);
   }
 
-  /** Costly queries share one place in the slicer's queue, so that a thousand of them do not starve a snapshot. */
+  /**
+   * Runs a costly query as background work. Only one such query at a time waits in the queue of the scheduler
+   * (`Slicer`), so that a thousand of them do not starve other background work, such as a snapshot.
+   */
   #askInBackground(ask: () => unknown): Promise<unknown> {
     const turn = this.#costlyTail.then(() => this.#slicer.nextStep("background"));
     const answer = turn.then(ask);
@@ -252,15 +263,16 @@ export class StateWatches {
       : reader.ifNew(found);
     if (found === UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
-    // The query blocked the host, which could receive no messages meanwhile. If that ended the watch, its client would
-    // retry the query on one host after the other, and block each.
+    // The query blocked the host, which could receive no messages meanwhile, so that time does not count as silence of
+    // the leader. If it ended the watch, the client would retry the query on one host after another, and block each of
+    // them.
     if (reader.costMs > POLL_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
 
   #pause(reader: Reader): Promise<void> {
     const { costMs, result } = reader;
-    // A query that blocks the host for long cannot be sliced. Without a pause, it would make the host miss its
+    // A query that blocks the host for long cannot be interrupted. Without a pause after it, the host would miss its
     // heartbeats again and again.
     const isPaced = result !== "skipped" && costMs > (result === "same" ? PAUSE_MS : POLL_MS);
     const factor = isPaced ? Math.min(WASTE_PAUSE.perWatch * (this.#pacedCount + 1), WASTE_PAUSE.max) : 0;
@@ -339,8 +351,9 @@ export class StateWatches {
 }
 
 /**
- * How long a replica may apply nothing before it is checked. A check keeps the shard awake, so the checks of all
- * members together leave a gap in which it can quiesce. The readers of a shard's only copy have nowhere else to go.
+ * Returns how long a replica may apply nothing before it is checked with a linearizable read. Such a read keeps the
+ * shard awake, so the time is long enough for the shard to quiesce between the checks of all its members. A shard's
+ * only replica is never checked, because its readers have no other replica to switch to.
  */
 function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
   const copies = raft.membership.voters.size + raft.membership.nonVotings.size;
@@ -356,7 +369,7 @@ function notReady({ shardId, replicaId }: Replica, what: string): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} replica ${replicaId} ${what}`);
 }
 
-/** Different from every answer of a state machine. */
+/** Stands for "no new answer". As a private symbol, it differs from every answer of a state machine. */
 const NOTHING = Symbol("nothing");
 
 function forget(): void {}
@@ -365,7 +378,10 @@ function isPromiseLike(value: unknown): value is PromiseLike<unknown> {
   return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
 }
 
-/** An object may have been mutated in place, so only bytes and primitive values can have equal fingerprints. */
+/**
+ * Returns a value that is compared with `===` to detect a repeated answer. An object may have been mutated in place, so
+ * only bytes and primitive values can have equal fingerprints.
+ */
 function fingerprintOf(value: unknown): unknown {
   const isText = typeof value === "string";
   if (!isText && !isBytes(value)) return typeof value === "object" && value !== null ? {} : value;

@@ -49,7 +49,9 @@ export interface ShardStats {
   readonly openReads: number;
   /** Why the replica has stopped working; empty if it works. */
   readonly fault: string;
-  /** What the replica waits for: to take part, for votes, for a leader, or for space in the log. Empty if nothing. */
+  /**
+   * What the replica waits for: permission to take part in its shard, votes, a leader, or log space. Empty if nothing.
+   */
   readonly waiting: string;
   /** The other members. Empty if this replica is not the leader. */
   readonly peers: readonly PeerStats[];

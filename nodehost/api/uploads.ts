@@ -1,8 +1,8 @@
 /**
- * Exports that a restore sends to this host, so that it needs no shared file system. Each stays in the directory
- * `uploads` of the host until it is imported, or until the host starts again.
+ * Stores the exports that a restore uploads to this host, so that restoring needs no shared file system. Each upload
+ * stays in the host's directory `uploads` until it is imported, or until the host restarts.
  *
- * Invariant: an upload is an export only after its last piece, which writes the description.
+ * Invariant: an upload becomes a valid export only with its last piece, which writes the description (export.json).
  */
 import * as path from "node:path";
 import { OpError, typedDiskError } from "../../shared/errors.js";
@@ -11,7 +11,7 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT, parseExport } from "../datadir/exported.js";
 import { writeDurably } from "../datadir/host-dir.js";
 
-/** An upload that was idle for this long is removed when the next one begins. */
+/** An upload that has been idle for this long is removed when another upload begins. */
 const IDLE_MS_MAX = 24 * 3_600_000;
 
 /** The placeholder that a restore request has instead of a directory, if its export was uploaded to this host. */
@@ -71,7 +71,7 @@ export class Uploads {
     const handle = await files.open(path.join(directory, EXPORTED_SNAPSHOT), { create: true });
     try {
       await handle.write(data, offset);
-      // Much unsynced data would delay the syncs of the log.
+      // Sync each piece, because a large amount of unsynced data would delay the syncs of the log.
       await handle.sync();
     } finally {
       await handle.close();
@@ -85,7 +85,7 @@ export class Uploads {
     await writeDurably(files, directory, EXPORTED_DESCRIPTION, new TextEncoder().encode(description));
   }
 
-  /** Never rejects: what stays is removed at the next start. */
+  /** Deletes the shard's upload. Never rejects: files that cannot be deleted now are removed at the next start. */
   async remove(shardId: ShardId): Promise<void> {
     this.#open.delete(shardId);
     await this.#files.remove(this.directoryOf(shardId)).catch(() => {});

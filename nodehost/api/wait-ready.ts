@@ -15,8 +15,8 @@ export interface ReadyContext {
 }
 
 /**
- * Throws errors that waiting cannot resolve: DL_ERR_SHARD_NOT_FOUND, DL_ERR_REPLICA_REMOVED, DL_ERR_REPLICA_FENCED and
- * DL_ERR_CANCELED.
+ * Resolves when the replica can serve its shard. Rejects immediately with the errors that waiting cannot resolve:
+ * DL_ERR_SHARD_NOT_FOUND, DL_ERR_REPLICA_REMOVED, DL_ERR_REPLICA_FENCED and DL_ERR_CANCELED.
  */
 export async function waitReady(
   { calls, env, rttMs = DEFAULT_RTT_MS }: ReadyContext,
@@ -35,7 +35,7 @@ export async function waitReady(
   }
 }
 
-/** Returns false if a retry may succeed. */
+/** Tries a read index. Returns true if it completes, and false if a retry may succeed. Throws all other errors. */
 async function serves(calls: Calls, shardId: ShardId, options: CallOptions): Promise<boolean> {
   const outcome = await calls.read(shardId, options).completed;
   if (outcome.code === "completed") return true;

@@ -67,7 +67,10 @@ export async function noLongerThan<T>(
   });
 }
 
-/** `over` rejects with the signal's reason GIVE_UP_MS after the signal was aborted. */
+/**
+ * Limits the wait for canceled work. The promise `over` rejects with the signal's reason GIVE_UP_MS after the signal
+ * has aborted, and `end` cancels that.
+ */
 function leftBehind(env: Env, signal: AbortSignal): { readonly over: Promise<never>; readonly end: () => void } {
   let timer: TimerHandle | undefined;
   let begin = (): void => {};

@@ -2,7 +2,10 @@
 import type { Logger } from "../../shared/env/env.js";
 import { isUnread } from "../../shared/env/fallback-logger.js";
 
-/** A warning of the process has no fields, so it gets the cause `why` as part of its text. */
+/**
+ * Logs a warning, or emits it as a process warning if the host has no log. A process warning has no fields, so the
+ * field `why` is appended to its text.
+ */
 export function warn(logger: Logger | undefined, fields: object, text: string): void {
   const cause = "why" in fields ? ` (${fields.why}; pass a logger for details)` : "";
   if (logger === undefined || isUnread(logger)) process.emitWarning(text + cause, "DrumlineWarning");
