@@ -76,7 +76,7 @@ export class DurableAddressBook implements AddressBook {
     this.#writing ??= this.#write();
   }
 
-  /** Writes until nothing new is left. After a failed write, the next change writes everything again. */
+  /** Writes the file until it has all changes. After a failed write, the next change writes everything again. */
   async #write(): Promise<void> {
     try {
       while (this.#dirty) {
@@ -87,7 +87,7 @@ export class DurableAddressBook implements AddressBook {
     } catch (error) {
       this.#logger.warn({ error: errorText(error) }, "could not write the address book");
     } finally {
-      // Must be reset in the same turn in which the loop ends, so that a later change starts a new write.
+      // Reset this synchronously when the loop ends, so that any later change starts a new write.
       this.#writing = undefined;
     }
   }

@@ -1,6 +1,6 @@
 /**
  * Stores the progress of the background data check, so that restarts neither repeat nor postpone it. If the file is
- * missing or damaged, a new round simply begins.
+ * missing or damaged, the check simply starts from the beginning.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -9,7 +9,7 @@ import { writeDurably } from "./host-dir.js";
 
 const FILE = "data-check.json";
 
-/** Times are wall-clock times, and 0 means never. */
+/** The progress of the check. A round is one pass over all replicas. Times are wall-clock times, and 0 means never. */
 export interface CheckProgress {
   /** When the latest round began, and when the latest round that read all data ended. */
   readonly begunAtMs: number;

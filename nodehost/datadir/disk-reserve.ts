@@ -20,13 +20,13 @@ export const RESERVE_FILE = "reserve";
 
 const MIB = 1024 * 1024;
 const FILE_SHARE = 1 / 32;
-/** The piece of the file that is kept for the next start. */
+/** The size to which the reserve file can shrink while the host runs. This rest is kept for the next start. */
 const START_BYTES = MIB / 2;
-/** With less free space the log cannot get its shortest segment. */
+/** With less free space than this, the log cannot allocate even its smallest segment file. */
 const STARVED_BYTES = 1.5 * MIB;
 /**
- * Writes resume at this much free space above the reserve. It exceeds the log's own fluctuation while its segments are
- * short, so the state does not flap.
+ * Writes resume when this much space is free in addition to the reserve. The value is larger than the fluctuation of
+ * the log's size while its segments are short, so the host does not flap between full and not full.
  */
 const RESUME_BYTES = 4 * MIB;
 const PIECE_BYTES = 256 * 1024;
@@ -137,7 +137,10 @@ export class DiskReserve {
     return isWritten;
   }
 
-  /** Releases only half of the file at a time, because another program may immediately take whatever becomes free. */
+  /**
+   * Halves the reserve file when the log needs space. Only half is released at a time, because another program may
+   * immediately take whatever becomes free. A file below START_BYTES is grown instead.
+   */
   async #releaseHalf(freeBytes: number): Promise<void> {
     const bytes = this.#fileBytes;
     if (bytes < START_BYTES) await this.#grow(Math.min(START_BYTES, Math.floor((bytes + freeBytes) / 2)));

@@ -3,7 +3,7 @@
  *   snapshot.dls   the snapshot, in the format in which hosts send it to each other
  *   export.json    everything else that is needed to start a replica from it, readable by people
  *
- * Invariant: an export is complete or does not exist, because its directory gets its name last.
+ * Invariant: an export is complete or does not exist, because it is written under a temporary name and renamed last.
  */
 import * as path from "node:path";
 import { errorText, OpError, typedDiskError } from "../../shared/errors.js";
@@ -88,7 +88,7 @@ export async function readExport(files: Files, directory: string): Promise<Expor
   return parseExport(new TextDecoder().decode(await readWhole(files, file)), file);
 }
 
-/** Error messages refer to the text as `file`. Throws DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
+/** Parses the text of export.json. `file` names it in error messages. Throws DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
 export function parseExport(text: string, file: string): ExportDescription {
   let parsed: unknown;
   try {

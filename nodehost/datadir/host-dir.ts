@@ -20,7 +20,7 @@ import { isError } from "../../shared/kinds.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";
 import { type DataSetId, type HostId, type Incarnation, isSafeUint, isUuid } from "../../shared/types/ids.js";
 
-/** `type` in statfs(2). */
+/** The value by which statfs(2) identifies btrfs in its field `type`. */
 const BTRFS = 0x9123683e;
 const CHATTR_TIMEOUT_MS = 5_000;
 
@@ -35,7 +35,7 @@ export interface HostIdentity {
   readonly incarnation: Incarnation;
 }
 
-/** Feature levels in host.json; 0 if a level is below HOSTS_LEVEL_MIN. */
+/** The feature levels that are stored in host.json. A level below HOSTS_LEVEL_MIN is stored as 0. */
 export interface StoredLevels {
   /** The directory may hold data of this level. Versions that do not support it refuse to open the directory. */
   readonly featureLevel: number;
@@ -44,8 +44,8 @@ export interface StoredLevels {
 }
 
 /**
- * Version 2 adds the feature levels. It is written only when there are levels to store, because releases before 0.3
- * refuse it.
+ * The content of host.json. Version 2 adds the feature levels. That version is written only when there are levels to
+ * store, because releases before 0.3 refuse it.
  */
 interface IdentityFile extends Partial<StoredLevels> {
   readonly version: 1 | 2;
@@ -61,7 +61,7 @@ export interface DirectoryLock {
 
 export const DEFAULT_DEPLOYMENT_ID = 1;
 
-/** Replaced as a whole at each start. DirectoryWatch checks that it still exists. */
+/** Name of the identity file. It is replaced as a whole at each start. DirectoryWatch checks that it still exists. */
 export const IDENTITY = "host.json";
 
 /**

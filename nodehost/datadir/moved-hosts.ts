@@ -14,8 +14,8 @@ import type { Hello, Transport } from "../transport/port.js";
 /** If the earlier address does not answer for this long, the host has moved. It exceeds the connect timeout. */
 const MOVED_MS = 3_000;
 /**
- * A connection that is still open this long after the first message is alive. A dead one breaks earlier, when the
- * message is not acknowledged in time.
+ * If the connection to the earlier address is still open this long after the first message, the earlier process is
+ * alive. A connection to a dead process breaks sooner, because the message is not acknowledged in time.
  */
 const ALIVE_MS = 6_000;
 /** Maximum number of new processes that are being checked. If there are more, all checks start again. */

@@ -44,7 +44,7 @@ interface Known {
   earlierNonce: string;
   /** Highest durable log sequence that any incarnation of this data set has acknowledged. */
   sequence: number;
-  /** The write that makes counter and nonce durable. Undefined when it is done, or failed and must be repeated. */
+  /** The write that makes `counter` and `nonce` durable. Undefined when it is done, or failed and must be repeated. */
   saving: Promise<void> | undefined;
   saved: boolean;
 }
@@ -263,7 +263,8 @@ export class PeerRegister implements PeerMemory {
   }
 
   /**
-   * The file's checksums are already verified. An unknown kind of row is from a later version and is kept unchanged.
+   * Loads one row of the file, whose checksums are already verified. A row of an unknown kind comes from a later
+   * version, and stays in the file unchanged.
    */
   #load(key: string, value: string): void {
     const [kind, first = "", second = ""] = key.split(" ");
@@ -292,7 +293,7 @@ export async function throwIfDirectoryRefused(place: Omit<RowFileOptions, "name"
   if (refusal !== undefined) throw new OpError(refusal.code, `${place.directory}: ${refusal.detail}`);
 }
 
-/** Throws unless this can be a later incarnation of the known data set on the same disk. */
+/** Throws unless `hello` can come from a later start of the known data directory, and not from a copy of it. */
 function checkLater(hello: Hello, known: Known): void {
   const { hostId, incarnation, recoveredWalSequence } = hello;
   const { counter, nonce } = incarnation;
