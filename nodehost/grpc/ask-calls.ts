@@ -1,7 +1,8 @@
 /**
- * AskHost: says which replicas this host runs, or asks another host on behalf of a master that cannot reach it.
+ * The gRPC method AskHost. It says which replicas this host runs, or asks another host on behalf of a master that
+ * cannot reach that host.
  *
- * Invariants: the caller names a host, never an address; only hosts that the masters have published are asked. A
+ * Invariants: the caller names a host id, never an address, and only hosts that the masters have published are asked. A
  * request is forwarded only once. At most one request to each host is in flight, however many callers wait for it.
  */
 import { Access } from "../../shared/access/index.js";

@@ -1,9 +1,10 @@
 /**
- * Collects the answers to one block of calls (shared/objects/call-block.ts) for its stream. The answers of one event
- * loop turn are packed and sent together. An error or a large answer is sent separately, like the answer to a single
- * call. No call waits for another one.
+ * Collects the answers to one block, which is a batch of object calls in one message (shared/objects/call-block.ts).
+ * The answers of one event loop iteration are packed into one buffer and sent together. An error or a large answer is
+ * sent separately, like the answer to a single call. No call waits for another call.
  *
- * Invariant: the memory of the block counts until its last call is answered, and that of an answer until it is sent.
+ * Invariant: the bytes of the block count against the memory limit until its last call is answered, and the bytes of an
+ * answer count until it is sent.
  */
 import { answerWriter, PACKED_BYTES_MAX, packAnswer } from "../../shared/objects/call-block.js";
 import type { CallBatch, ObjectAnswer, ObjectCall, Positioned } from "../../shared/objects/port.js";
@@ -16,19 +17,22 @@ import type { AnswerSent } from "../../shared/wire/calls.js";
 export interface BlockStream {
   /** Queues an answer that completes `calls` calls. */
   queue(answer: AnswerSent, memory: CallBytes, calls: number): void;
-  /** The block has packed an answer. The stream calls its `flush` before it queues or sends any other. */
+  /**
+   * Called when the block has begun to pack answers. The stream must call the block's `flush` before it queues or sends
+   * any other answer.
+   */
   onPacked(block: BlockAnswers): void;
   /** Records the latency of answered calls. */
   onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void;
   errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
 }
 
-/** A block as its stream knows it. */
+/** A received block of calls: its stream, its id in that stream, and the time at which it was started. */
 export interface ArrivedBlock {
   readonly stream: BlockStream;
   readonly id: number;
   readonly sinceMs: TimeMs;
-  /** Holds the bytes of the block. */
+  /** Counts the bytes of the block against the memory limit. */
   readonly memory: CallBytes;
 }
 

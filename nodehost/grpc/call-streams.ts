@@ -1,6 +1,7 @@
 /**
- * The host's side of call streams: executes calls as they arrive, sends several answers in one message, and grants each
- * client a window of open calls.
+ * The host's side of call streams, the bidirectional gRPC streams on which a client sends many calls. It executes calls
+ * as they arrive, sends several answers in one message, and grants each client a window: the number of calls that the
+ * client may have open.
  *
  * Invariant: each call gets one answer, unless its stream ends.
  */
@@ -32,10 +33,13 @@ import { ShardWaits } from "./shard-waits.js";
 
 /** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
 const WINDOW_BYTES = 16 * 1024 * 1024;
-/** Maximum data per answer and per message. A large read must not delay the answers to other calls. */
+/**
+ * Maximum bytes per part of a read's answer, and per message. A large read is split so that it does not delay other
+ * answers.
+ */
 const PART_BYTES = 64 * 1024;
 const MESSAGE_BYTES = 256 * 1024;
-/** A stream without calls for this time does not get a share of the window. */
+/** A stream that has had no calls for this long is not counted when the host's window is divided among the streams. */
 const IDLE_MS = 2_000;
 /** Time limit for open calls when the host closes. */
 const LEAVE_MS = 400;
@@ -50,9 +54,11 @@ export interface CallStreamsOptions {
   readonly env: Env;
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<CallLimits, "of">;
-  /** Supplies the cost of calls to the window, and counts the calls that clients have shed. */
+  /**
+   * Measures the CPU cost of calls, which sizes the window. Also counts the calls that clients rejected under overload.
+   */
   readonly meter?: OverloadMeter;
-  /** Tells which shards wait for the event loop. */
+  /** Tells which shards have calls that are queued for time on the event loop. */
   readonly slices?: Pick<CallSlices, "hasWaiting">;
 }
 
@@ -126,7 +132,7 @@ interface Waiting {
   readonly size: number;
   /** The number of open calls that this answer completes. */
   readonly calls: number;
-  /** Bytes of `answer` that are sent already. */
+  /** Bytes of `answer` that have already been sent. */
   sent: number;
 }
 
@@ -135,7 +141,7 @@ interface Shared {
   readonly window: CallWindow;
   readonly turns: CallTurns;
   readonly waits: ShardWaits;
-  /** The current window of one stream. */
+  /** Returns the number of open calls that each stream may currently have. */
   readonly share: () => number;
 }
 
@@ -151,20 +157,21 @@ class CallStream implements BlockStream {
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
   /**
-   * The block whose packed answers follow all queued answers. Any other answer first queues the packed answers, which
-   * keeps the order.
+   * The block of calls that is currently packing answers. Its answers come after all queued answers. To keep that
+   * order, they are queued before any other answer is.
    */
   #packing: BlockAnswers | undefined;
   #unsentBytes = 0;
   #open = 0;
   #lastId = 0;
   /**
-   * The window that is enforced: the last one sent. It does not shrink while the open calls exceed half of the new
-   * window, because the client may have sent them under the larger one.
+   * The limit on open calls that this stream enforces, normally the window that was last sent to the client. It does
+   * not shrink while the open calls exceed half of the new window, because the client may have sent them under the
+   * larger window.
    */
   #granted = 0;
   #isScheduled = false;
-  /** The connection accepts no more data until "drain". */
+  /** True while the connection accepts no more data, until its "drain" event. */
   #isFull = false;
   #isLeaving = false;
   #isEnded = false;
@@ -190,7 +197,9 @@ class CallStream implements BlockStream {
     this.#send([], this.#options.objects !== undefined);
   }
 
-  /** Resolves when all open calls are answered. */
+  /**
+   * Tells the client that this host is closing, and accepts no more calls. Resolves when all open calls are answered.
+   */
   leave(): Promise<void> {
     this.#isLeaving = true;
     this.#send([]);
@@ -212,7 +221,10 @@ class CallStream implements BlockStream {
     this.#duplex.end();
   }
 
-  /** Starts the calls of a message. While some of them wait for a later turn, the stream is paused to limit further decoding. */
+  /**
+   * Starts the calls of a message. While some of them wait for a later event loop iteration, the stream is paused, so
+   * that no further messages are decoded.
+   */
   #take(message: CallsRequestSent): void {
     const calls = message.calls ?? [];
     for (const { shardId, calls: shed } of message.shed ?? []) {
@@ -224,7 +236,7 @@ class CallStream implements BlockStream {
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
-      // The wait for a turn is not part of the latency, because it must not enlarge the window.
+      // Latency is measured from here. The wait in `CallTurns` is left out, because it must not enlarge the window.
       const sinceMs = this.#options.env.now();
       this.lastCallMs = sinceMs;
       let weight = 0;
@@ -281,7 +293,10 @@ class CallStream implements BlockStream {
     }
   }
 
-  /** The calls count as open until their answers are sent, even if this method throws. */
+  /**
+   * Admits calls, or throws if they exceed the window or the memory limit. Even if it throws, the calls count as open
+   * until their answers are sent.
+   */
   #admit(calls: number, bytes: number, memory: CallBytes): void {
     this.#open += calls;
     // Allows twice the window, because the client may not know yet that the window has shrunk.
@@ -332,7 +347,7 @@ class CallStream implements BlockStream {
     this.#schedule();
   }
 
-  /** All answers of one turn of the event loop are sent together. */
+  /** Schedules a flush, so that all answers of one event loop iteration are sent together. */
   #schedule(): void {
     if (this.#isScheduled || this.#isFull || this.#isEnded) return;
     this.#isScheduled = true;
@@ -361,7 +376,7 @@ class CallStream implements BlockStream {
     this.#endIfEmpty();
   }
 
-  /** Adds the next part of one large answer. Large answers take turns. */
+  /** Adds the next part of one large answer to the message. Large answers are served round-robin. */
   #addPart(message: AnswerSent[]): void {
     const waiting = this.#large.shift();
     if (waiting === undefined) return;
@@ -412,7 +427,10 @@ function notImplemented(): OpError {
   });
 }
 
-/** 0 for a forwarded call of an object, which says nothing about this host's replica. */
+/**
+ * Returns the shard of a call. Returns 0 for a forwarded object call, whose latency says nothing about the local
+ * replica.
+ */
 function shardIdOf({ propose, read, proposeBatch, objectCall, objectList }: CallGot): ShardId {
   return (propose ?? read ?? proposeBatch ?? objectCall ?? objectList)?.shardId ?? 0;
 }

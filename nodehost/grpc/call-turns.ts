@@ -1,11 +1,15 @@
 /**
- * Limits the time that all call streams together spend on starting calls in one turn of the event loop. Raft's
- * messages, timers and appends run in between, so a burst of calls does not hold up heartbeats. Streams take turns.
+ * Limits the time that all call streams together spend on starting calls in one event loop iteration (a "turn"). Raft's
+ * messages, timers and appends run in between, so a burst of calls does not delay heartbeats. The streams are served
+ * round-robin.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
 export const TURN_MS = 10;
-/** Calls that a stream starts before the next stream does. A batch counts as its number of commands. */
+/**
+ * The number of calls that one stream may start before the next stream is served. A batch counts as its number of
+ * commands.
+ */
 export const SLICE_CALLS = 256;
 
 /** Starts up to SLICE_CALLS calls of a stream. Returns true if more of them wait. */
@@ -15,7 +19,10 @@ export class CallTurns {
   readonly #now: () => TimeMs;
   readonly #soon: (call: () => void) => void;
   readonly #waiting: Slice[] = [];
-  /** Not reset after turns that stay below the limit, which saves a timer in each of them. */
+  /**
+   * Time spent on starting calls. It is reset only after it reaches TURN_MS, which saves a timer in all other
+   * iterations.
+   */
   #spentMs = 0;
 
   constructor(now: () => TimeMs, soon: (call: () => void) => void) {
@@ -23,7 +30,10 @@ export class CallTurns {
     this.#soon = soon;
   }
 
-  /** Calls `slice` until it returns false: immediately while this turn has time left, then in later turns. */
+  /**
+   * Calls `slice` until it returns false: immediately while TURN_MS is not used up, then in later event loop
+   * iterations.
+   */
   run(slice: Slice): void {
     this.#waiting.push(slice);
     if (this.#spentMs < TURN_MS) this.#work();

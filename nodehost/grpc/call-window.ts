@@ -2,12 +2,13 @@
  * Limits the number of open calls of all call streams together to what the host can answer in a short time. More calls
  * would only wait, and waiting calls take memory and CPU time from the others.
  *
- * The window follows Little's law: calls answered per millisecond × (latency + waiting time). The latency is the
- * shortest one measured, which is that of network and disk. It counts twice, because one shard gets only half of a
- * window.
+ * This limit, the window, follows Little's law: calls answered per millisecond × (latency + waiting time). The latency
+ * is the shortest measured, which is the latency of network and disk alone. It counts twice, because one shard gets
+ * only half of a window.
  *
- * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive, that
- * minimum would admit seconds of work. It is then lowered to the number of calls that take `WORK_MS` of application code.
+ * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive,
+ * that minimum would admit seconds of work. It is then lowered to the number of calls whose application code runs for
+ * `WORK_MS` in total.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
@@ -15,12 +16,15 @@ import type { TimeMs } from "../../shared/types/ids.js";
 const WAIT_MS = 100;
 export const CALLS_MIN = 1_024;
 /**
- * Milliseconds of application code in the minimum window. One shard gets half of the window, which keeps the shard busy for
- * clients with a round trip of up to 200 ms.
+ * The minimum window holds at most as many calls as run for this many milliseconds in application code. One shard gets
+ * half of the window, which keeps the shard busy for clients with a round trip of up to 200 ms.
  */
 const WORK_MS = 400;
 const EXPENSIVE_CALLS_MIN = 64;
-/** Application code that takes less than this share of the time is not what limits the host. */
+/**
+ * If application code takes less than this fraction of the time, it is not the bottleneck, and the minimum is not
+ * lowered.
+ */
 const BUSY_SHARE = 0.25;
 /**
  * A call is often answered in the measurement after the one in which it ran, so the minimum falls only if this many
@@ -41,9 +45,9 @@ export class CallWindow {
   /** The lowest mean latency of all measurements. */
   #shortestMs = Number.POSITIVE_INFINITY;
   readonly #meter: { readonly applicationMs: number };
-  /** The reading of the meter when the measurement began. */
+  /** The value of `#meter.applicationMs` when the current measurement began. */
   #applicationMs = 0;
-  /** The number of calls that took `WORK_MS` in each of the last measurements. */
+  /** For each of the last measurements, the number of calls whose application code would run for `WORK_MS`. */
   #affordable: readonly number[] = [CALLS_MIN];
 
   constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {
@@ -68,8 +72,9 @@ export class CallWindow {
   }
 
   /**
-   * Must be called after all answers of a turn, not between them. Otherwise the remaining answers would count for the next
-   * measurement, and the window would oscillate.
+   * Ends the current measurement if it is due, and recomputes the window. Call it after all answers of an event loop
+   * iteration, not between them. Otherwise the remaining answers would count for the next measurement, and the window
+   * would oscillate.
    */
   look(nowMs: TimeMs): void {
     const passedMs = nowMs - (this.#sinceMs ?? nowMs);
@@ -84,8 +89,8 @@ export class CallWindow {
   }
 
   /**
-   * The minimum at most doubles every `LOOK_MS`. Otherwise one slow disk write, during which little
-   * application code runs, would let in seconds of work.
+   * Returns the current minimum of the window. It at most doubles every `LOOK_MS`. Otherwise one slow disk write,
+   * during which little application code runs, would admit seconds of work.
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;

@@ -26,8 +26,8 @@ const NOTHING = new Uint8Array(0);
 const CONSISTENCY_STALE = 2;
 
 /**
- * Calls of a call stream have no signal. They end by their timeout, and their answers are dropped if the client is
- * gone.
+ * The context of a gRPC call: its abort signal, metadata and memory accounting. Calls in a call stream have no signal.
+ * They end by their timeout, and their answers are dropped if the client is gone.
  */
 export interface CallLimit {
   readonly signal?: AbortSignal;
@@ -106,7 +106,8 @@ export class DataCalls {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
       throw new OpError("DL_ERR_INVALID_SESSION", what);
     }
-    // Only without a session: the session check can still reject a committed command when it is applied.
+    // Answer at the commit only if there is no session: the session check can still reject a committed command when it
+    // is applied.
     const notifyCommit = atCommit === true && session.isNoOp;
     const options = callOptions(timeoutMs, limit);
     const state = this.#host.propose(
@@ -151,13 +152,16 @@ export class DataCalls {
 
   #lookUp(shardId: number, query: Uint8Array, deadlineMs: number, { bytes, signal }: CallLimit): unknown {
     const host = this.#host;
-    // Most queries wait neither for memory nor for their turn, so they skip the queue and its promises.
+    // Most queries need not wait for memory or behind other queries, so they skip the queue and its promises.
     if (bytes.nextTurn === undefined && host.mayLookUpNow(shardId))
       return bytes.lookUp(() => host.staleRead(shardId, query));
     return host.lookupInTurn(shardId, query, { deadlineMs, signal }, (find) => bytes.lookUp(find));
   }
 
-  /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */
+  /**
+   * Starts a watch. It ends with an error, or when the signal of `limit` aborts. A returned reply is not kept in
+   * memory.
+   */
   watch(request: WatchOnWire, limit: CallLimit): AsyncIterator<WatchReply> {
     const { query, afterIndex, timeoutMs } = request;
     const shardId = request.shardId ?? 0;
@@ -197,7 +201,7 @@ export class DataCalls {
     return {};
   }
 
-  /** Errors thrown by the application's code go to the caller. The log gets their stack. */
+  /** Converts an error of the application's `lookup` to an OpError for the caller, and logs its stack. */
   #lookupError(shardId: number, error: unknown): OpError {
     if (isOpError(error)) return error;
     const text = errorText(error);

@@ -1,11 +1,11 @@
 /**
- * Forwards proposals, reads and sessions of shards without a replica on this host to a host that has one, so that
- * clients need no routing. The registry of the masters says which hosts these are. Without it, the caller gets the
- * refusal of this host. Calls of objects go to the one host that the caller names, because the caller counts the hosts
- * that a command may have crashed.
+ * Forwards proposals, reads and session calls for shards without a local replica to a host that has a replica, so that
+ * clients need no routing. The masters' registry says which hosts these are. Without the registry, the caller gets this
+ * host's own error. A call of an object is forwarded only to the host that the caller names, because the caller counts
+ * how many hosts a command may have crashed.
  *
  * Invariants:
- * - A call is forwarded by one host only: a forwarded call carries a mark, and is never forwarded again.
+ * - A call is forwarded by one host only: a forwarded call has the metadata FORWARDED, and is never forwarded again.
  * - A caller gains no rights. Forwarded calls present the certificate of this host, which may make all calls. So only
  *   calls for the role "data" are forwarded, after this host has checked that the caller has that role. Calls and
  *   watches of objects also carry the caller's name and role, which the other host trusts because they come from a
@@ -60,7 +60,7 @@ export interface RefusedCall {
   readonly shardId: ShardId;
   readonly refusal: unknown;
   readonly metadata: Metadata;
-  /** 0 or absent: the default. */
+  /** Timeout of the call. 0 or absent means the default timeout. */
   readonly timeoutMs?: number | null | undefined;
   readonly signal?: AbortSignal | undefined;
 }
@@ -69,7 +69,10 @@ export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #links = new Map<string, HostLink>();
   readonly #ranking: HostRanking;
-  /** Keyed by the metadata of a caller's stream or watch, then by address. The links' streams close when idle. */
+  /**
+   * The links that forward under a caller's name, keyed by the metadata of the caller's stream or watch, then by the
+   * target address. Their streams close when idle.
+   */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
   #access: Access | undefined;
@@ -84,9 +87,9 @@ export class Forwarder {
   }
 
   /**
-   * Tries `call` on each host of the shard in turn, starting with the leader's, until one of them accepts it.
-   * `timeoutMs` is the time that is left. Rethrows the refusal if another host would refuse the call, too, or if none
-   * is known.
+   * Tries `call` on one host of the shard after another, starting with the leader's host, until a host accepts it.
+   * `call` gets the remaining time as `timeoutMs`. Rethrows this host's refusal if other hosts would refuse the call
+   * too, or if no other host is known.
    */
   async forward<T>(refused: RefusedCall, call: (link: HostLink, timeoutMs: number) => Promise<T>): Promise<T> {
     const { shardId, refusal, metadata, signal } = refused;
@@ -211,7 +214,10 @@ function isLocalRefusal(refusal: unknown): boolean {
   return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";
 }
 
-/** The connection broke during the call. The caller can still reach this host, so the error must not say otherwise. */
+/**
+ * Returns the error for a forwarded call whose connection broke. It is not DL_ERR_UNREACHABLE, because the caller can
+ * still reach this host.
+ */
 function brokenConnectionError(address: string, { outcome, message }: OpError): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", `${address}, which had the forwarded call: ${message}`, { outcome });
 }

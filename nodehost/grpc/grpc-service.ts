@@ -60,7 +60,8 @@ export interface GrpcService {
   /** Address with the port that is actually bound. */
   readonly address: string;
   /**
-   * Serves a call stream from this process. Undefined with a guard, because only a connection identifies the caller.
+   * Serves a call stream of a client in the same process, without a connection. Undefined if there is a `guard`,
+   * because the guard needs a connection to identify the caller.
    */
   readonly serveLocal: ((stream: CallsDuplex) => void) | undefined;
   close(): Promise<void>;
@@ -243,7 +244,7 @@ function settingsOf(settings: SettingsOnWire | null | undefined): Partial<Replic
   return given;
 }
 
-/** The host checks the fields when it starts the replica. */
+/** Parses the replica's configuration from JSON. The host validates the fields when it starts the replica. */
 function configOf(json: string): object {
   if (json === "") return {};
   try {

@@ -1,8 +1,8 @@
 /**
  * Passes calls of replicated objects from gRPC to the host's objects. Takes decoded requests, returns replies.
  *
- * Invariant: a caller with role data reaches objects only through `authorize`, under its own name. One with role web
- * may name another caller, and still reaches objects only through `authorize`.
+ * Invariant: a caller with the role "data" reaches objects only through `authorize`, under its own name. A caller with
+ * the role "web" may call in the name of a user, but its calls also pass through `authorize`.
  */
 
 import type { Metadata } from "@grpc/grpc-js";
@@ -64,7 +64,7 @@ export interface ObjectServiceOptions {
   readonly host: Pick<HostCalls, "objects" | "machineOf">;
   readonly registry: Pick<RegistryFeed, "leaderOf">;
   readonly forwarder: Pick<Forwarder, "forwardTo">;
-  /** Callers are authenticated. Otherwise the name in the metadata could be anyone's. */
+  /** True if callers are authenticated. Otherwise the caller name in the metadata cannot be trusted. */
   readonly isGuarded: boolean;
 }
 
@@ -118,8 +118,8 @@ export class ObjectService {
   }
 
   /**
-   * Starts the calls of a block, or throws. They need no further role: here an empty type, or one with `BROWSER_MARK`, is
-   * only a type that no module has.
+   * Starts a block (a batch) of object calls, or throws. No further role check is needed: in a block, a type that is
+   * empty or has `BROWSER_MARK` gets no special treatment, and is simply an unknown object type.
    */
   callAll(request: BlockSent, block: ArrivedBlock, metadata: Metadata): void {
     const shardId = request.shardId ?? 0;
@@ -155,7 +155,7 @@ export class ObjectService {
     };
   }
 
-  /** Passes a call to the host that the caller cannot reach. That host checks the caller again. */
+  /** Forwards a call to another host, which the caller cannot reach directly. That host checks the caller again. */
   async forward(request: ForwardSent, limit: ObjectLimit): Promise<AnswerSent> {
     const { objectCall, objectList } = request;
     if (objectCall) demandRoleFor(objectCall, limit.metadata);
@@ -182,7 +182,10 @@ export class ObjectService {
     return this.#objects().watch(shardId, query, { ...options, callerOf: (named) => this.#callerOf(metadata, named) });
   }
 
-  /** The guard writes each sender's name into the metadata, except for hosts, which may call on behalf of `named`. */
+  /**
+   * Returns the caller's name, or undefined without authentication. The guard writes each sender's name into the
+   * metadata, unless the sender is a host. A host may call on behalf of the caller `named`.
+   */
   #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
     if (!this.#options.isGuarded) return undefined;
     const [caller] = metadata.get(CALLER_KEY);
@@ -196,17 +199,20 @@ export class ObjectService {
   }
 }
 
-/** Undefined for the call of an object, and for an operation that this version does not know. */
+/**
+ * Returns the built-in operation that the request calls. Undefined for an ordinary call of an object, and for an
+ * operation that this version does not know.
+ */
 function operationOf({ type, name }: Pick<ObjectCallOnWire, "type" | "name">): OperationSpec | undefined {
   return isOperationCall({ type: type ?? "" }) ? operationSpec(name ?? "") : undefined;
 }
 
-/** Throws DL_ERR_PERMISSION_DENIED if the call needs more than the role data, and the caller lacks that. */
+/** Throws DL_ERR_PERMISSION_DENIED if the call needs a higher role than "data", and the caller lacks that role. */
 function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   const type = request.type ?? "";
   if (typeForBrowser(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
   if (!isOperationCall({ type })) return;
-  // This host may forward an operation of a later version, with its own certificate.
+  // An unknown operation needs "admin", because this host may forward it, with its own certificate, to a later version.
   const role = operationOf(request)?.role ?? "admin";
   if (role !== "data") demandRole(metadata, role, `${request.name} of objects`);
 }

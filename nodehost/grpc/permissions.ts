@@ -20,14 +20,14 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   closeSession: "data",
   queryRaftLog: "data",
   getStateHash: "read",
-  // Makes the host call another one.
+  // Makes this host call another host.
   askHost: "operate",
   markState: "operate",
   requestLeaderTransfer: "operate",
   // Writes to any path on the host's machine that the caller chooses.
   requestSnapshot: "admin",
   exportPinned: "admin",
-  // Releases the pinned state of a backup that is in progress.
+  // Releases the shard's previous pinned state, which may belong to a backup in progress.
   pinState: "admin",
   // These read or replace the whole state of a shard.
   streamExport: "admin",

@@ -1,9 +1,10 @@
 /**
- * The calls with which masters back up the shards of a keyspace at one point in time: PinState pins the state of a
- * replica, and later ExportPinned writes it, or StreamExport sends it.
+ * The gRPC methods with which masters back up the shards of a keyspace at one point in time. PinState captures the
+ * state of a replica and keeps it (a "pin"). Later, ExportPinned writes that state to a directory, or StreamExport
+ * sends it.
  *
- * Invariant: a pin is released when its call ends, so a master that dies leaves none behind. The next pin of the shard
- * also releases it, because a master that is frozen or cut off keeps its call open.
+ * Invariant: a pin is released when its PinState call ends, so a master that dies leaves no pin behind. The next pin of
+ * the shard also releases it, because a master that is frozen or cut off keeps its call open.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -28,7 +29,7 @@ export function pinHandlers(host: HostCalls): PinHandlers {
   };
   return {
     async *pinState({ shardId, timeoutMs }, { signal }) {
-      // The state machines of applications need not support two prepared snapshots at a time.
+      // Only shards of objects can be pinned: a custom state machine need not support two prepared snapshots at a time.
       demandObjects(host, shardId);
       await pins.get(shardId)?.close();
       const pin = await host.pinState(shardId, callOptions(timeoutMs, { signal }));

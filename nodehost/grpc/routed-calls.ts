@@ -72,7 +72,10 @@ export class RoutedCalls {
     }
   }
 
-  /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */
+  /**
+   * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. A returned
+   * reply is not kept in memory.
+   */
   watch(request: WatchOnWire, limit: CallLimit): AsyncIterable<Sent<WatchReply>> {
     let replies: Replies | undefined;
     const open = async (opened: Replies): Promise<IteratorResult<Sent<WatchReply>>> => {
@@ -131,8 +134,9 @@ export class RoutedCalls {
 }
 
 /**
- * Relays the newest reply of another host, and counts the reply's memory while it waits for a slow reader. The
- * generators in between hold on to the last reply while they wait, so its data is cleared after delivery.
+ * Relays the newest reply of a watch on another host, and counts the reply against the memory limit while it waits for
+ * a slow reader. The generators that pass a reply on keep a reference to it while they wait, so its data is cleared
+ * after delivery.
  */
 async function* relay(source: AsyncIterable<Relayed>, limit: CallLimit): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();

@@ -1,7 +1,8 @@
 /**
- * Tells clients how long the calls of a shard currently wait on this host. A client sees only its own calls, so it cannot
- * tell a call that waits behind those of other clients from a call to a stuck replica. It must leave only the second:
- * repeating the first on another host would run it twice, and add to the load that made it wait.
+ * Tells clients how long the calls of a shard currently wait on this host. A client sees only its own calls, so it
+ * cannot tell a call that waits behind those of other clients from a call to a stuck replica. The client should switch
+ * hosts only for a stuck replica. Repeating a merely queued call on another host would run it twice, and add to the
+ * load that made it wait.
  */
 import { GRACE_MS, SILENCE_MS } from "../../shared/client/port.js";
 import type { CallSlices } from "../../shared/scheduling/call-slices.js";
@@ -24,10 +25,10 @@ export class ShardWaits {
       this.#slowest.set(shardId, { latencyMs, answeredMs: nowMs });
   }
 
-  /** Omits the shards whose calls have no reason to wait. */
+  /** Returns the current wait of each of these shards. Shards whose calls have no reason to wait are omitted. */
   report(shardIds: readonly ShardId[], nowMs: TimeMs): { shardId: ShardId; waitMs: number }[] {
     return [...new Set(shardIds)].flatMap((shardId) => {
-      // A shard that waits for the event loop may answer nothing for seconds, but its turn is certain to come.
+      // A shard whose calls are queued for the event loop may answer nothing for seconds, but is certain to be served.
       const waitMs = this.#slices?.hasWaiting(shardId) === true ? UNLIMITED_MS : this.#latencyOf(shardId, nowMs);
       return waitMs > 0 ? { shardId, waitMs: Math.ceil(waitMs) } : [];
     });

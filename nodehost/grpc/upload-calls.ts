@@ -1,9 +1,10 @@
 /**
- * The calls with which a restore brings an export to this host, and starts the first replica of a restored shard from
- * it.
+ * The gRPC methods with which a restore uploads an export to this host, and starts the first replica of the restored
+ * shard from that export.
  *
- * Invariant: a replica id starts from an export once. Only the data set that the masters chose may import it, and not
- * after its data was removed, because the replica would be the only voter of a shard that has continued without it.
+ * Invariant: a replica id is started from an export only once. Only the data set that the masters chose may import the
+ * export, and not after the replica's data was removed. Otherwise the replica would be the only voter of a shard that
+ * has continued without it.
  */
 import { OpError } from "../../shared/errors.js";
 import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
@@ -43,7 +44,7 @@ export function uploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>):
         await host.uploads.remove(shardId);
       }
       await host.restartReplica(shardId, replicaId, apps).catch((error: unknown) => {
-        // The masters start it, too, as soon as the host reports its data.
+        // The replica may already run, because the masters also start it as soon as the host reports its data.
         if (!(error instanceof OpError) || error.code !== "DL_ERR_SHARD_ALREADY_EXISTS") throw error;
       });
       return {};
