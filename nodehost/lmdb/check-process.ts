@@ -2,7 +2,7 @@
  * The child processes that check LMDB environments (live-reader.ts). Starting Node costs far more than checking a small
  * file, so a child waits a while for the next check.
  *
- * Invariant: a child is used again only after a check that passed. Every other check settles when its child has exited.
+ * Invariant: a child is reused only after a check that passed. Any other check settles only when its child has exited.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
@@ -15,7 +15,7 @@ import { WalkStep } from "./walk-steps.js";
 const OUTPUT_LENGTH_MAX = 4_096;
 const IDLE_MS = 5_000;
 
-/** The idle children of a host, by their program. */
+/** The idle child processes of a host, keyed by the path of the program that they run. */
 export type IdleChecks = Map<string, CheckProcess>;
 
 export class CheckProcess {
@@ -86,7 +86,10 @@ export class CheckProcess {
     this.#settle?.(result);
   }
 
-  /** An idle child must not keep the host's process alive. It exits by itself when its stdin closes. */
+  /**
+   * Sets the timer that kills the child, and sets whether the child keeps the host's process alive. An idle child must
+   * not do so. It exits by itself when its stdin closes.
+   */
   #killAfter(delayMs: number, reference: "ref" | "unref"): void {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(this.#kill, delayMs).unref();

@@ -1,7 +1,7 @@
 /**
- * Commits to LMDB. Use only this function: it reports a full disk as DL_ERR_DISK_FULL, and handles every rejected
- * promise, because an unhandled one would crash the process. lmdb rejects a commit with an error without a reason; the
- * reason is in that error's promise `commitError`.
+ * Commits to LMDB. Always commit through `commitLmdb`: it reports a full disk as DL_ERR_DISK_FULL, and handles every
+ * rejected promise, because an unhandled one would crash the process. The lmdb package rejects a failed commit with a
+ * generic error, whose property `commitError` is a promise that rejects with the real cause.
  *
  * A failed commit has changed nothing, and the environment can still be used.
  */
@@ -14,12 +14,15 @@ import { isError } from "../../shared/kinds.js";
 import type { UseMark } from "./use-mark.js";
 
 /**
- * A commit that a full disk interrupts fails with EIO. If a file of this size cannot be written either, the disk is
- * full.
+ * Size of the test file that is written after a commit has failed with EIO, which a full disk can cause. If the test
+ * file cannot be written either, the disk is full.
  */
 const PROBE_BYTES = 16 * 1024 * 1024;
 const PROBE_STEP_BYTES = 1024 * 1024;
-/** A commit that fails has used up all free space. So if this many bytes can be written, space has been freed since. */
+/**
+ * A commit that fails on a full disk has used up all free space. If this many bytes can be written later, space was
+ * freed.
+ */
 const NEW_ROOM_BYTES = 64 * 1024;
 
 /**
@@ -89,7 +92,7 @@ function isShortWrite(error: unknown): boolean {
   return isError(error) && "code" in error && error.code === constants.errno.EIO;
 }
 
-/** Tests by writing, because statfs does not reflect quotas. */
+/** True if `bytes` more bytes do not fit on the disk. It writes a test file, because statfs does not reflect quotas. */
 async function isDiskFullAt(directory: string, bytes: number): Promise<boolean> {
   const path = join(directory, "room-probe");
   try {

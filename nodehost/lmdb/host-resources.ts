@@ -17,7 +17,9 @@ export class HostResources {
     return resources;
   }
 
-  /** Returns the `get` of a CheckedLmdb. */
+  /**
+   * Creates the `get` method of a CheckedLmdb, which counts reads and preloads large values if the page cache is cold.
+   */
   createGetter(db: RootDatabase<Buffer, Buffer>, file: string): (key: Buffer) => Buffer | undefined {
     const history = new LargeValueHistory();
     return (key) => {

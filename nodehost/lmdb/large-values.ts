@@ -9,9 +9,11 @@ import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, numberAt,
 
 const CHUNK_BYTES = 1024 * 1024;
 const META_BYTES = 256;
-/** For a smaller value, the search costs about as much as it saves. */
+/**
+ * The size from which a value counts as large. For a smaller value, the B-tree search costs about as much as it saves.
+ */
 const LARGE_BYTES = 16 * 1024;
-/** The search stays on for this many reads after a large value. */
+/** After a large value has been read, this many further reads are expected to find large values too. */
 const READS_AFTER_LARGE = 64;
 
 /** Predicts from the previous values of a file whether the next one is large. */

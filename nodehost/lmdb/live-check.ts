@@ -19,16 +19,17 @@ export interface LiveCheck {
   /** A module that calls `checkAsChild`. */
   readonly program: URL;
   /**
-   * Reads everything in one transaction, so that counts and checksums can be compared even under concurrent writes. The
-   * file cannot reuse pages meanwhile.
+   * If true, the child reads everything in one transaction, so that counts and checksums can be compared even under
+   * concurrent writes. The file cannot reuse pages meanwhile.
    */
   readonly isWhole?: boolean;
   readonly signal: AbortSignal;
 }
 
 /**
- * Rejects with DL_ERR_LOGDB_CORRUPT for damage, with DL_ERR_CANCELED, and with DL_ERR_STORAGE_FAILED if the check could
- * not finish. Settles when no child has the file open.
+ * Verifies all records of an open LMDB environment in a child process. Rejects with DL_ERR_LOGDB_CORRUPT for damage,
+ * with DL_ERR_CANCELED, and with DL_ERR_STORAGE_FAILED if the check could not finish. Settles when no child has the
+ * file open.
  */
 export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   const file = join(check.directory, "data.mdb");

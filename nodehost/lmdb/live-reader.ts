@@ -1,10 +1,11 @@
 /**
- * The child process of live-check.ts. It reads all records of an environment while the host writes to it. It reports
- * its progress on stdout (walk-steps.ts), with a dot for each slice, and any error on stderr.
+ * The child process of live-check.ts. It reads all records of an environment in batches (`SLICE`), while the host
+ * writes to the environment. It reports its progress on stdout (walk-steps.ts), with a dot for each batch, and any
+ * error on stderr.
  *
- * LMDB reuses no page that an open reader may need, so a long transaction would make the file grow. Invariant: after a
- * slice, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new one continues at the next key.
- * Only the check after a crash uses a single transaction, because it must compare the totals.
+ * LMDB reuses no page that an open reader may need, so a long transaction would make the file grow. Invariant: after
+ * each batch, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new transaction continues at
+ * the next key. Only the check after a crash uses a single transaction, because it must compare the totals.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -17,9 +18,9 @@ import { isSystemFailure } from "./open.js";
 import { lmdbOptions } from "./options.js";
 import { WalkStep } from "./walk-steps.js";
 
-/** Knows the format of the records. Both methods throw if they find damage. */
+/** Validates records in the format of one kind of store. Both methods throw if they find damage. */
 export interface RecordChecker {
-  /** Gets the records in the order of their keys. The value is valid during the call only. */
+  /** Called for each record, in key order. The value is valid only during the call. */
   add(key: Buffer, value: Buffer): void;
   /** Compares the records with the stored totals. Called only if all of them came from one transaction. */
   compareTotals(): void;
@@ -77,8 +78,8 @@ function lowerPriority(): void {
 }
 
 /**
- * Limits the read rate, to leave disk bandwidth to the host. Writing the dot also makes an orphaned child exit with
- * EPIPE.
+ * Sleeps after a batch of records to limit the read rate, which leaves disk bandwidth to the host. It also writes a dot
+ * as a sign of progress. If the host has exited, that write fails with EPIPE and ends this process.
  */
 function pace(bytes: number, tookMs: number): void {
   writeSync(STDOUT, ".");
@@ -86,7 +87,7 @@ function pace(bytes: number, tookMs: number): void {
   if (restMs > 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, restMs);
 }
 
-/** `afterSlice` may block. */
+/** Passes all records to the checker. Calls `afterSlice`, which may block, after each batch of records. */
 export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof pace, commitsMax = COMMITS_MAX): void {
   const commits = (): number => (db.getStats() as { readonly lastTxnId: number }).lastTxnId;
   let begunAt = commits();
@@ -113,7 +114,7 @@ export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof p
   if (isWhole) checker.compareTotals();
 }
 
-/** Reads records after the key `after`. Undefined if it has reached the end. */
+/** Checks one batch of records, starting after the key `after`. Returns undefined if it has reached the end. */
 function readSlice(
   db: Db,
   checker: RecordChecker,

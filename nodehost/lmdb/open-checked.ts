@@ -20,8 +20,9 @@ import { UseMark } from "./use-mark.js";
 import { walkLmdb } from "./walk.js";
 
 /**
- * deploy/launcher/start-up.cjs subscribes to this channel. A library must not change the flags of its process, so only
- * the `drumline` command does.
+ * Announces that an on-disk store was opened. deploy/launcher/start-up.cjs subscribes to this channel, and then sets a
+ * V8 flag that limits heap growth. A library must not change the flags of its process, so only the `drumline` command
+ * does.
  */
 const OPENED = channel("drumline:disk-store-opened");
 
@@ -41,13 +42,13 @@ export interface CheckedLmdb {
   readonly isUnclean: boolean;
   /** The path to pass to `withReadAhead`. This and the other optional members are absent on a simulated disk. */
   readonly mappedFile?: string;
-  /** The mark to pass to the file's `LmdbWriter`. */
+  /** The marker that records on disk that the file is in use (use-mark.ts). Pass it to the file's `LmdbWriter`. */
   readonly mark?: UseMark;
-  /** Like `db.get`, but counts the read for `isCold`, and loads a cold large value in one piece. */
+  /** Like `db.get`, but counts the read for `isCold`, and loads a large uncached value with one disk read. */
   get?(key: Buffer): Buffer | undefined;
   /** True while reads are likely to wait for the disk. */
   isCold?(): boolean;
-  /** True from a start after a crash, until `check` has passed. */
+  /** True if the file was opened after a crash and `check` has not passed yet. */
   isUnchecked?(): boolean;
   /** Verifies all records while the file stays in use; see live-check.ts. */
   check?(program: URL, signal: AbortSignal): Promise<void>;
@@ -72,7 +73,10 @@ export interface OpenOptions extends RewriteOptions {
   readonly checksLater?: boolean;
 }
 
-/** `read` checks the content before anything is written. Rejects with its error, or with one of `walkLmdb`. */
+/**
+ * Opens the LMDB in `directory`, and resolves to the result of `read`, which checks the content before anything is
+ * written. Rejects with the error of `read`, or with an error of `walkLmdb`.
+ */
 export async function openCheckedLmdb<T>(
   directory: string,
   read: (opened: CheckedLmdb) => Promise<T>,
@@ -86,7 +90,8 @@ export async function openCheckedLmdb<T>(
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
   await removeCopy(directory);
   if (isUnclean && bytes > 0) await walkLmdb(directory);
-  // Create the mark now, because even the first reads may crash this process, and the next start must know that.
+  // Create the in-use marker now, because even the first reads may crash this process, and the next start must know
+  // that.
   if (bytes > 0) await mark.create();
   const open = () =>
     openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", noReadAhead: true, ...options.coding });

@@ -13,7 +13,7 @@ import { isError } from "../../shared/kinds.js";
 import { fullDisk } from "./commit.js";
 import { lmdbOptions } from "./options.js";
 
-/** Space for 190 readers. LMDB accepts a file that is longer than it needs. */
+/** Size of the lock file, which has space for 190 readers. LMDB accepts a file that is longer than it needs. */
 const LOCK_BYTES = 3 * 4096;
 /** Unit of `blocks` in stat(2). */
 const BLOCK_BYTES = 512;
@@ -65,7 +65,7 @@ export const POOLED_VALUES: Coding = {
   },
 };
 
-/** Rejects with DL_ERR_DISK_FULL, or with the original error. */
+/** Opens an LMDB environment. Rejects with DL_ERR_DISK_FULL, or with the original error. */
 export async function openLmdb<V, K extends Key>(
   directory: string,
   options: Coding & { readonly noReadAhead?: boolean } = {},
@@ -80,8 +80,8 @@ export async function openLmdb<V, K extends Key>(
 }
 
 /**
- * Only one process opens a directory for writing, so a sparse file is left over from an earlier process and can be
- * replaced.
+ * Makes sure that the disk blocks of the lock file are allocated. Only one process opens a directory for writing, so a
+ * sparse lock file is left over from an earlier process and can be replaced.
  */
 async function allocateLock(path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);

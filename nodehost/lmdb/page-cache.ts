@@ -9,23 +9,29 @@
 import { open, stat } from "node:fs/promises";
 import { availableMemoryBytes } from "../../shared/env/heap.js";
 
-/** Counting faults is a system call that visits every thread. */
+/** Minimum time between two samples of the page fault count, which needs a system call that visits every thread. */
 const SAMPLE_MS = 10;
-/** After a pause of this length, the absence of faults says nothing about the page cache. */
+/** If the previous sample is older than this, the absence of page faults says nothing about the page cache. */
 const PAUSE_MS = 10_000;
 /** One wait for the disk costs about as much as prefetching this many records that are already cached. */
 const READS_PER_FAULT = 32;
-/** A few stray faults do not turn prefetching on, and about 2,000 reads without a fault turn it off. */
+/**
+ * The value of `#debt` above which prefetching is on, and its upper limit. A few stray page faults do not turn
+ * prefetching on, and about 2,000 reads without a fault turn it off.
+ */
 const DEBT = { cold: 4 * READS_PER_FAULT, max: 64 * READS_PER_FAULT };
 /** The files are loaded only if they take at most this share of the available memory. */
 const MEMORY_SHARE = 1 / 2;
-/** Limits the reloading of evicted files, in case other processes keep taking the page cache. */
+/**
+ * Evicted files are loaded again only after one page fault per this many bytes of their total size. This limits the
+ * reloading if other processes keep taking the page cache.
+ */
 const RELOAD_BYTES_PER_FAULT = 64 * 1024;
 const CHUNK_BYTES = 1024 * 1024;
 
 export interface MemoryProbe {
   now(): number;
-  /** The page faults of all threads that have read from a disk. */
+  /** The number of major page faults (those that read from a disk) of all threads. */
   faults(): number;
   availableBytes(): number;
 }
@@ -43,7 +49,9 @@ export class PageCache {
   #totalBytes = 0;
   readonly #queued = new Set<string>();
   #loading: Promise<void> | undefined;
-  /** Each fault adds `READS_PER_FAULT` and each read subtracts 1, so this grows while prefetching pays off. */
+  /**
+   * A score that grows while prefetching pays off. Each page fault adds `READS_PER_FAULT`, and each read subtracts 1.
+   */
   #debt = 0;
   #faults: number;
   #faultsAtLoad: number;
@@ -99,7 +107,10 @@ export class PageCache {
     return (this.#faults - this.#faultsAtLoad) * RELOAD_BYTES_PER_FAULT > Math.max(CHUNK_BYTES, this.#totalBytes);
   }
 
-  /** Files grow, so this first measures them again. It reads one chunk at a time, which leaves the disk to the log. */
+  /**
+   * Loads the queued files into the page cache, after updating the sizes of the `measured` files, which may have grown.
+   * It reads only one chunk at a time, to leave disk bandwidth for the log.
+   */
   async #load(measured: readonly string[], isReload = false): Promise<void> {
     await Promise.all(measured.map((file) => this.#measure(file).catch(() => {})));
     if (isReload && this.#isReloadDue()) for (const file of this.#sizes.keys()) this.#queued.add(file);

@@ -38,18 +38,21 @@ export function leafOf(page: Buffer): Leaf {
   return { records: nodes.length, values: nodes.flatMap((node) => largeValueAt(page, node) ?? []) };
 }
 
-/** The child of a branch that covers this key. */
+/** Returns the number of the child page, in a branch page, whose key range contains `key`. */
 export function findChild(page: Buffer, key: Buffer): number {
   return numberAt(page, findNode(page, PAGE.isBranch, key));
 }
 
-/** Returns undefined if the leaf does not have the key, or stores its value inline. */
+/** Finds the key's overflow pages. Returns undefined if the leaf does not have the key, or stores its value inline. */
 export function findLargeValue(page: Buffer, key: Buffer): LargeValue | undefined {
   const node = findNode(page, PAGE.isLeaf, key);
   return compareWithNode(key, page, node) === 0 ? largeValueAt(page, node) : undefined;
 }
 
-/** The last node whose key is not above this one, or else the first node. The first node of a branch has no key. */
+/**
+ * Returns the offset of the last node whose key is not greater than `key`, or else of the first node. The first node of
+ * a branch has no key.
+ */
 function findNode(page: Buffer, kind: number, key: Buffer): number {
   const nodes = nodesOf(page, kind);
   let low = 0;

@@ -8,7 +8,10 @@ import type { RootDatabase } from "lmdb";
 const THREADS_MAX = 4;
 const KEYS_PER_THREAD_MIN = 8;
 
-/** Works in rounds. The keys that arrive during one round share the next, so they resolve in their order. */
+/**
+ * Prefetches keys in batches ("rounds"). The keys that arrive during one batch form the next batch, so the promises
+ * resolve in the order of the calls.
+ */
 export class Prefetcher {
   readonly #db: Pick<RootDatabase<Buffer, Buffer>, "prefetch">;
   #keys: Buffer[] = [];

@@ -1,7 +1,8 @@
 /**
- * Brings the pages of a file into the page cache, ahead of a scan of all its records. The kernel's read-ahead is off,
- * because it makes every cold record cost hundreds of kilobytes, and lmdb cannot move a cursor on another thread. So this
- * follows the B-tree with ordinary reads: a window of pages at a time, each window in the order of the file.
+ * Brings the pages of an LMDB file into the page cache, ahead of a scan of all its records. The kernel's read-ahead is
+ * off, because it would read hundreds of kilobytes for every uncached record, and lmdb cannot move a cursor on another
+ * thread. So this module follows the B-tree with ordinary reads. It loads one group of pages (a "window") at a time,
+ * and reads the pages of each window in file order.
  *
  * Invariant: this is only a hint. No byte that it reads reaches a caller. On anything unexpected, such as damage or
  * another platform's layout, it stops, and the scan loads its pages through page faults.
@@ -11,7 +12,9 @@ import { type FileHandle, open } from "node:fs/promises";
 import { defined } from "../../shared/assert.js";
 import { childrenOf, DEPTH_MAX, type Leaf, leafOf, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
 
-/** A scan needs space for about three windows in the page cache. */
+/**
+ * The amount of data that is read ahead at a time. A scan needs space for about three such windows in the page cache.
+ */
 const WINDOW_BYTES = 32 * 1024 * 1024;
 const BRANCHES_AT_ONCE = 256;
 /** Reading across a gap of this size costs less than a second read. */
@@ -30,7 +33,10 @@ class ReadAhead {
     this.#windows = windowsOf(file, WINDOW_BYTES, this.#closed.signal);
   }
 
-  /** Stays one whole window ahead, because a step of the scan may cross the end of a window. Never rejects. */
+  /**
+   * Waits until the read-ahead is one whole window ahead of a scan that has read `records` records. That margin is
+   * needed because one step of the scan may cross the end of a window. Never rejects.
+   */
   async pass(records: number): Promise<void> {
     while (records >= this.#safe) {
       const more = await (this.#next ?? this.#nextWindow());
@@ -55,8 +61,9 @@ class ReadAhead {
 }
 
 /**
- * Runs `scan`, which must read all records from the first one. Before each further step, `scan` awaits `pass` with the
- * number of records that it has read. `file` is undefined on a simulated disk.
+ * Runs `scan` while the file's pages are loaded ahead of it. `scan` must read all records, starting with the first.
+ * Before each further step, it must await `pass` with the number of records that it has read. `file` is undefined on a
+ * simulated disk.
  *
  * Each read-ahead costs an iteration of the event loop, which on a busy host takes longer than scanning cached pages.
  * So nothing is read ahead until `isNeeded` first returns true. The scan then waits while the read-ahead catches up
@@ -82,7 +89,9 @@ export async function withReadAhead(
   }
 }
 
-/** Yields the number of records in each window that it has read. */
+/**
+ * Reads the file's pages in key order, about `windowBytes` at a time. Yields the number of records in each such window.
+ */
 export async function* windowsOf(file: string, windowBytes: number, signal: AbortSignal): AsyncGenerator<number> {
   const handle = await open(file, "r");
   try {
@@ -119,7 +128,10 @@ class Tree {
     this.#file = file;
   }
 
-  /** `pages` are in the order of their keys, and leaves have the depth 1. */
+  /**
+   * Loads the subtrees below `pages`, and yields the number of records in each window. `pages` must be in key order.
+   * Leaves have the depth 1.
+   */
   async *below(pages: readonly number[], depth: number): AsyncGenerator<number> {
     const step = depth > 1 ? BRANCHES_AT_ONCE : this.#file.windowLeaves;
     for (let at = 0; at < pages.length; at += step) {

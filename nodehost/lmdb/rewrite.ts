@@ -1,9 +1,9 @@
 /**
- * Gives the free pages of an LMDB file back to the disk. LMDB reuses them but never shortens its file, so the records
- * are copied to a new one, which then takes the place of the old.
+ * Returns the free pages of an LMDB file to the file system. LMDB reuses free pages but never shortens its file, so the
+ * records are copied to a new file, which then replaces the old file.
  *
  * Invariant: the old file is only read, and is replaced in one rename when the copy is durable and has all records. So
- * a crash at any step leaves one of the two, with the same content.
+ * a crash at any step leaves either the old or the new file, with the same content.
  */
 
 import { open, rename, rm } from "node:fs/promises";
@@ -62,7 +62,7 @@ export function pagesOf(db: Db): { readonly bytes: number; readonly usedBytes: n
   return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
 }
 
-/** The size of the data. The file can be far larger, for example after a slow backup. */
+/** Returns the size of the pages that hold records. The file can be far larger, for example after a slow backup. */
 export function usedBytesOf(db: Db): number {
   return tryPagesOf(db)?.usedBytes ?? 0;
 }
@@ -89,7 +89,10 @@ export function removeCopy(directory: string): Promise<void> {
   return rm(join(directory, COPY), { recursive: true, force: true });
 }
 
-/** Closes `db`. Rejects only if the rename may not be durable. */
+/**
+ * Copies the records of `db` to a new file, which replaces the old file, and closes `db`. If the copy fails, the result
+ * has a `problem`. Rejects only if the rename may not be durable.
+ */
 export async function rewriteLmdb(
   db: Db,
   directory: string,
@@ -160,7 +163,7 @@ function countOf(db: Db): number {
 function* batchesOf(db: Db): Generator<{ readonly key: Buffer; readonly value: Buffer }[]> {
   let batch: { readonly key: Buffer; readonly value: Buffer }[] = [];
   let bytes = 0;
-  // Damaged pages may form a cycle.
+  // Limit the scan, because damaged pages may form a cycle.
   for (const { key, value } of db.getRange({ limit: countOf(db) + 1 })) {
     batch.push({ key, value });
     bytes += key.length + value.length;

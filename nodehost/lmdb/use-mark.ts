@@ -1,12 +1,13 @@
 /**
- * The file `in-use` exists while the LMDB beside it is open, so the next start can detect a crash. Its length tells
- * whether damaged pages may have been the cause:
+ * The marker file `in-use` exists while the LMDB beside it is open, so the next start can detect a crash. The marker's
+ * length in bytes tells whether damaged pages may have caused the crash:
  *
- *   0  They may, so the next start checks the file before it opens it. Versions before 0.7 do that at any length.
- *   1  The next start opens the file immediately, and checks it in the background.
+ * - Length 0: they may have, so the next start checks the LMDB before opening it. Versions before 0.7 do that at any
+ *   length.
+ * - Length 1: the next start opens the LMDB immediately, and checks it in the background.
  *
- * Invariant: the length is 0 until the check after a crash has passed, and during the first commit, because only a
- * commit reads the list of free pages. So damage that crashes a start is found by the next one.
+ * Invariant: the length is 0 until the check after a crash has passed. It is also 0 during the first commit, because
+ * only a commit reads the list of free pages. So if damage crashes one start, the next start finds that damage.
  */
 import { statSync, truncateSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
@@ -28,7 +29,10 @@ export class UseMark {
     this.found = size === undefined ? "closed" : size === 1 ? "trusted" : "suspect";
   }
 
-  /** Must be durable before the first change is written, because a power loss can damage pages too. */
+  /**
+   * Creates the marker file durably. Call it before the first change is written, because a power loss can damage pages
+   * too.
+   */
   async create(): Promise<void> {
     for (const [path, flags] of [
       [this.#path, "w"],
@@ -51,8 +55,8 @@ export class UseMark {
   }
 
   /**
-   * Removes the mark, unless a check is still due: a clean stop must not skip that check. A clean stop is no crash
-   * either, so the next start runs the check in the background.
+   * Removes the marker file, unless a check is still due: a clean stop must not skip that check. The marker then gets
+   * the length 1, so that the next start runs the check in the background.
    */
   async close(isCheckDue: boolean): Promise<void> {
     if (isCheckDue) this.#setLength(1);

@@ -15,10 +15,15 @@ import { WalkStep } from "./walk-steps.js";
 type Db = RootDatabase<Uint8Array | number, Buffer>;
 
 const COMMITS = 4;
-/** To find this much contiguous space, LMDB must read much of its list of free pages. */
+/**
+ * Size of the value that `abortOne` writes. To find this much contiguous space, LMDB must read much of its free list.
+ */
 const ABORTED_BYTES = 4 * 1024 * 1024;
 const KEY = Buffer.from("~");
-/** At most the size of a page, so that each page of a value is read. */
+/**
+ * Distance between the bytes of a value that are read. It is at most a page, so that every page of the value is
+ * touched.
+ */
 const STRIDE_BYTES = 512;
 /** Copies neither keys nor values. A value is read as a sum of its bytes. */
 const CODING = {
@@ -52,7 +57,7 @@ function readAll(db: Db): number {
   return sum;
 }
 
-/** Each commit reuses pages that earlier ones have freed. */
+/** Tests writing with a few commits. Each commit reuses pages that earlier commits have freed. */
 async function commitSome(db: Db, directory: string, fill: number): Promise<void> {
   for (let commit = 0; commit < COMMITS; commit++) {
     const change = (): void => {
@@ -66,7 +71,7 @@ async function commitSome(db: Db, directory: string, fill: number): Promise<void
   }
 }
 
-/** Takes pages from the list of free pages, and leaves the file as it is. */
+/** Tests the list of free pages with a large write that is then aborted, so the file stays unchanged. */
 function abortOne(db: Db): void {
   db.transactionSync(() => {
     db.putSync(KEY, new Uint8Array(ABORTED_BYTES));

@@ -1,9 +1,9 @@
 /**
- * Tests in a child process whether an LMDB environment can be read and written. LMDB maps its file into memory and
- * follows the offsets in its pages, so damaged pages crash the process that uses them. The child (walk-main.ts) reads
- * all data of a copy, and commits to it a few times, because only changes read the list of free pages. Without a copy it
- * aborts its change. Run it before opening an environment: damage then becomes an error, instead of a host that crashes at
- * every start.
+ * Tests in a child process whether an LMDB environment can be read and written. This test is called a walk. LMDB maps
+ * its file into memory and follows the offsets in its pages, so damaged pages crash the process that uses them. The
+ * child (walk-main.ts) reads all data of a temporary copy, and commits to the copy a few times, because only changes
+ * read the list of free pages. If no copy can be made, the child uses the original and aborts its change. Run the walk
+ * before opening an environment: damage then becomes an error, instead of a host that crashes at every start.
  *
  * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could
  * not run is no evidence of damage.
@@ -39,7 +39,10 @@ export interface WalkResult {
   readonly ended: string;
 }
 
-/** Rejects with DL_ERR_LOGDB_CORRUPT for damage, and with DL_ERR_STORAGE_FAILED if the check could not finish. */
+/**
+ * Tests the LMDB in `directory` for damaged pages, in a child process. Rejects with DL_ERR_LOGDB_CORRUPT for damage,
+ * and with DL_ERR_STORAGE_FAILED if the check could not finish.
+ */
 export async function walkLmdb(directory: string): Promise<void> {
   const file = join(directory, FILE);
   const { size } = await stat(file);
@@ -80,11 +83,11 @@ function walk(args: readonly string[], timeoutMs: number): Promise<WalkResult> {
 
 /** Copies the environment to a temporary directory, and returns that. Returns undefined if there is no space. */
 async function copied(directory: string, size: number): Promise<string | undefined> {
-  // Left over from a walk that was killed.
+  // Remove the copies that an earlier, killed check has left.
   for (const name of await readdir(directory)) {
     if (name.startsWith(COPY)) await rm(join(directory, name), { recursive: true, force: true }).catch(() => undefined);
   }
-  // In a container, the root file system may be read-only, without a volume for temporary files.
+  // Fall back to the LMDB's own directory: in a container, the temporary directory may be read-only.
   return (await copiedTo(tmpdir(), directory, size)) ?? (await copiedTo(directory, directory, size));
 }
 
