@@ -3,9 +3,10 @@
  *
  * Everything in one `append` call is durable, all or nothing, when its promise resolves. The engine has one append in
  * flight and merges what arrives meanwhile. If a write fails, or does not settle within LIMITS.walWriteDeadlineMs of
- * process time, durability can no longer be promised: `onFatal` is called once, every later call rejects with the same
- * FatalStorageError, and the host must stop, because a retried fsync loses data silently. The only exception is a full
- * disk that is detected before anything is written: the append fails with DL_ERR_DISK_FULL, and the log stays usable.
+ * process time, durability can no longer be guaranteed: `onFatal` is called once, every later call rejects with the
+ * same FatalStorageError, and the host must stop, because a retried fsync loses data silently. The only exception is a
+ * full disk that is detected before anything is written: the append fails with DL_ERR_DISK_FULL, and the log stays
+ * usable.
  *
  * Every implementation must pass `suite.ts`.
  */
@@ -94,7 +95,10 @@ export interface LogDbMetrics {
   readonly segments: number;
   /** Disk space used by the log, in bytes. */
   readonly diskBytes: number;
-  /** Writes of appends and of frames without data (checkpoints, seals), and the total time of these writes. */
+  /**
+   * The number of durable writes, of appends and of the log's own records (checkpoints, seals), and their total
+   * duration.
+   */
   readonly durableWrites: number;
   readonly writeMs: number;
 }
@@ -128,8 +132,8 @@ export interface LogDb {
   /** Replicas whose old entries prevent the reuse of the oldest segment. Compact them when the log needs space. */
   pinning(): readonly ReplicaKey[];
   /**
-   * Gives the disk space that the log keeps for reuse back to the file system. Rejects with DL_ERR_DISK_FULL if there
-   * is not even enough space to record the change.
+   * Releases the spare files that the log keeps for reuse, which frees their disk space. Rejects with DL_ERR_DISK_FULL
+   * if there is not even enough space to record the change.
    */
   returnDisk(): Promise<void>;
   /** Waits for the append in flight and releases all files. Idempotent. */

@@ -1,7 +1,7 @@
 /**
- * The log of one replica as a list of ranges: first and last index, the term before the first entry, and the position
- * of each stored block. A range is one stored block, possibly clipped, so no work is done per entry. All logs use this
- * class, so that they agree on truncation, compaction and reset.
+ * The in-memory index of one replica's log: its first and last index, the term before the first entry, and a list of
+ * ranges. A range describes one stored block of entries, or the part of it that is still in the log, so no work is done
+ * per entry. All LogDb implementations use this class, so that they agree on truncation, compaction and reset.
  *
  * Invariants: ranges are sorted, disjoint and within [first, last]. In a running host they cover [first, last]
  * completely. During recovery there may be holes from missing segments, which `hole` finds at the end.
@@ -9,7 +9,7 @@
 import { appended } from "../../shared/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 
-/** Entries [first, last] of one stored block, all of the same term. ReplicaLog clips it in place. */
+/** Entries [first, last] of one stored block, all of the same term. ReplicaLog narrows these bounds in place. */
 export interface LogRange {
   first: Index;
   last: Index;
@@ -75,8 +75,8 @@ export class ReplicaLog<R extends LogRange> {
   }
 
   /**
-   * Changes the position of entries: `range` replaces the range with the same entries, or fills a hole. Returns false
-   * and changes nothing if neither is possible.
+   * Records that entries have moved to another position on disk: `range` replaces the range with the same entries, or
+   * fills a hole. Returns false and changes nothing if neither is possible.
    */
   place(range: R): boolean {
     if (range.first < this.#first || range.last > this.#last) return false;

@@ -1,4 +1,4 @@
-/** Optional parts of a log: how much it can accept while the disk is full, and what occupies its disk space. */
+/** Optional interfaces of a log: how much it can accept while the disk is full, and what occupies its disk space. */
 import type { ReplicaKey } from "./port.js";
 
 /**
@@ -9,11 +9,14 @@ import type { ReplicaKey } from "./port.js";
 export type LogRoom = "ample" | "short" | "none";
 
 export interface HasRoom {
-  /** Must be cheap, because it is called for every proposal. A log without this method never runs out of space. */
+  /**
+   * Returns how much the log can still accept. It must be cheap, because it is called for every proposal. A log without
+   * this method never runs out of space.
+   */
   room?(): LogRoom;
 }
 
-/** Log entries held by one replica, in bytes. */
+/** A replica, with the bytes that its entries occupy in the log. */
 export interface LogHolder extends ReplicaKey {
   readonly liveBytes: number;
 }
@@ -28,7 +31,7 @@ export interface LogUse {
 }
 
 export interface CanShrink {
-  /** New segments get at most this length, unless one append needs more. */
+  /** Limits the length of new segments to `bytes`, unless a single append needs more. */
   limitSegments?(bytes: number): void;
   /**
    * If the current segment is more than twice `segmentBytes` long, continues in a new, short segment. Also removes the

@@ -26,8 +26,8 @@ export interface TermLookup {
 }
 
 /**
- * Throws an OpError if `update` does not fit `plan`. Otherwise advances `plan` and returns the term at `compactTo`,
- * which replay needs (0 if nothing is compacted).
+ * Validates one update against the replica's state in `plan`, and throws an OpError if they do not fit. Otherwise
+ * applies the update to `plan` and returns the term at `compactTo`, which replay needs (0 if nothing is compacted).
  */
 export function checkUpdate(plan: Plan, update: LogUpdate, log: TermLookup | undefined): Term {
   if (plan.removed) throw new OpError("DL_ERR_REPLICA_REMOVED", nameOf(update));
@@ -95,14 +95,14 @@ function checkCompact(plan: Plan, update: LogUpdate, log: TermLookup | undefined
   return known;
 }
 
-/** Searches the entries of this update first, because they replace existing ones. */
+/** Returns the term at `index` if the update itself has that entry. Its entries take precedence over stored entries. */
 function termInUpdate(update: LogUpdate, index: Index): Term | undefined {
   for (const block of update.blocks ?? []) if (block.first <= index && index <= block.last) return block.term;
   const { snapshot } = update;
   return snapshot?.reset === true && snapshot.meta.index === index ? snapshot.meta.term : undefined;
 }
 
-/** "replica 3 of shard 7", the form of all messages in this folder. */
+/** Formats a replica for messages, for example as "replica 3 of shard 7". */
 export function nameOf(key: ReplicaKey): string {
   return `replica ${key.replicaId} of shard ${key.shardId}`;
 }

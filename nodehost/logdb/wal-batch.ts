@@ -33,7 +33,10 @@ export interface Replicas {
   readonly removed: RemovedSet;
 }
 
-/** Throws an OpError if an update is refused; nothing has changed then. `serial` must differ from call to call. */
+/**
+ * Validates and encodes the updates of one append. Throws an OpError if an update is refused; nothing has changed then.
+ * `serial` must differ from call to call.
+ */
 export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, serial: number): Append {
   const parts: Parts = { replicas: [], encoded: [] };
   let bodyBytes = 0;
@@ -57,7 +60,10 @@ export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, 
   return new Batch(parts, replicas, { bodyBytes, hasBlocks });
 }
 
-/** Returns the replica's reusable plan, reset once per append. It saves an allocation for each update. */
+/**
+ * Returns the replica's `Plan`, the scratch state against which its updates are validated. The object is reset once per
+ * append and reused, which saves an allocation for each update.
+ */
 function planOf(replica: WalReplica, replicas: Replicas, serial: number): Plan {
   const { plan } = replica;
   if (replica.planSerial === serial) return plan;
@@ -122,7 +128,7 @@ function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: Fr
     const replica = replicas[i] as WalReplica;
     frame.record(replica, replica.lastSequence, part.bytes);
     writeUpdate(frame, part, placed);
-    // The replica's next record refers to this frame, even if it is in the same frame.
+    // The replica's next record names this frame as its predecessor, even if that record is in the same frame.
     replica.lastSequence = sequence;
   }
   return ranges;

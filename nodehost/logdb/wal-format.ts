@@ -22,7 +22,7 @@ export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 export const FramePart = { Head: 0, Trailer: 1 } as const;
 export type FramePart = (typeof FramePart)[keyof typeof FramePart];
 
-/** Identifies one use of a segment file. Frames of another use are never accepted. */
+/** Identifies one use of a segment file, which may be reused. Frames from an earlier use are never accepted. */
 export interface SegmentIdentity {
   readonly id: number;
   readonly generation: number;
@@ -46,7 +46,8 @@ export interface FrameHeader {
 /** An entry of a frame's table of contents: replica and position of a record. */
 export interface TocEntry extends ReplicaKey {
   /**
-   * Frame with the replica's previous record, 0 if there is none. In a checkpoint frame: frame with its last record.
+   * Sequence of the frame with the replica's previous record, 0 if there is none. In a checkpoint frame, it is the
+   * sequence of the frame with the replica's last record.
    */
   readonly previousSequence: number;
   readonly offset: number;
@@ -190,7 +191,9 @@ function writeHeader(view: DataView, at: number, header: FrameHeader, segment: S
   view.setUint32(at + 60, header.startBlock, true);
 }
 
-/** True if a file with these first bytes was written to as segment `id` of the data set. */
+/**
+ * True if a file that begins with `bytes` has been written to as segment `owner.id` of the data set `owner.dataSetId`.
+ */
 export function startsWithFrame(
   bytes: Uint8Array,
   owner: { readonly dataSetId: DataSetId; readonly id: number },

@@ -1,6 +1,6 @@
 /**
- * Reads a log like recovery, also a damaged one, but reports what recovery would change instead of changing it. The
- * host that owns the directory must not run.
+ * Reads a log as recovery does, even a damaged log, but only reports what recovery would change. The host that owns the
+ * directory must not be running.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -75,7 +75,10 @@ class CountingMerge extends Merge {
   }
 }
 
-/** DL_ERR_LOGDB_CORRUPT if the checkpoint store cannot be read, DL_ERR_DATA_LOST if there is no log. */
+/**
+ * Inspects the log of a stopped host without changing it. Rejects with DL_ERR_LOGDB_CORRUPT if the checkpoint store
+ * cannot be read, and with DL_ERR_DATA_LOST if there is no log.
+ */
 export async function inspectWal(options: InspectOptions): Promise<InspectedLog> {
   const rows = await readRows(options);
   try {

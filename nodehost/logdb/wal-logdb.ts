@@ -1,6 +1,6 @@
 /**
- * LogDb on a write-ahead log. Each append is one frame and one durable write; one is in flight, the others wait in
- * order.
+ * LogDb on a write-ahead log. Each append is one frame and one durable write. One append is in flight at a time, and
+ * the others wait in order.
  *
  * Invariants: the state in memory changes only after the frame is durable. A failed or overdue write stops the log
  * permanently (`#fail`), because a successful retry would prove nothing. A full disk is detected when a new segment is
@@ -50,8 +50,8 @@ const RETIRE_RETRY_MS = 1_000;
 
 interface Job {
   /**
-   * Called after all earlier jobs have settled. Returns undefined if there is nothing to write; throws an OpError to
-   * refuse.
+   * Builds the append, after all earlier jobs have settled. Returns undefined if there is nothing to write. Throws an
+   * OpError to refuse the append.
    */
   readonly make: () => Append | undefined;
   readonly resolve: (sequence: number) => void;
@@ -142,7 +142,8 @@ export class WalLog implements WalLogDb {
       try {
         return await readBlocks(replica, { first, last }, maxBytes, this.#env.crc32);
       } catch (error) {
-        // The block was compacted or moved during the read. Try again: the read is then refused, or uses the new place.
+        // The block was compacted or moved during the read. Try again: the read is then refused, or uses the new
+        // position.
         if (!(error instanceof MovedError)) throw error;
       }
     }
@@ -222,7 +223,8 @@ export class WalLog implements WalLogDb {
     const { segments } = this.#start;
     await this.#onFiles(() => segments.trim());
     await this.#enqueue(() => undefined, segmentBytes);
-    // A release that was already in flight may have left unused segments behind, so wait for it and release again.
+    // A release of old segments that was already in flight may have missed some unused segments, so wait for it and
+    // release again.
     await this.#onFiles(() => segments.idle());
     await this.#enqueue(() => {
       this.#retire();
@@ -241,7 +243,10 @@ export class WalLog implements WalLogDb {
     await this.#writer.rotate(0);
   }
 
-  /** Call it when recovery has finished. From then on, the last frame is sealed whenever the log is idle. */
+  /**
+   * Call it when recovery has finished. From then on, the log writes an empty seal frame whenever it becomes idle (see
+   * `WalWriter.seal`).
+   */
   opened(): void {
     this.#idle();
   }
@@ -264,7 +269,7 @@ export class WalLog implements WalLogDb {
     }
   }
 
-  /** The job stays at the head of the queue until it settles. */
+  /** Starts the write of a job. The job stays at the head of the queue until it settles. */
   #begin(job: Job): void {
     try {
       const append = job.make();
@@ -343,8 +348,9 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Releases the oldest segments without live entries. Must be called between two jobs of the queue: during a job the
-   * current segment may be a new one whose checkpoint is not yet durable, and the old ones then hold the only one.
+   * Releases the oldest segments that have no live entries. Must be called between two jobs of the queue. During a job,
+   * the current segment may be new and its checkpoint frame not yet durable, so that the old segments hold the only
+   * checkpoint.
    */
   #retire(): void {
     const { segments } = this.#start;
@@ -372,7 +378,10 @@ export class WalLog implements WalLogDb {
     );
   }
 
-  /** Rows for facts that only old frames record. They must be durable before those frames are released. */
+  /**
+   * Returns the checkpoint store rows for facts that so far only frames record: the removed replicas and the last
+   * durable sequence. These rows must be durable before old frames are released.
+   */
   #takeRows(): { key: string; value: Uint8Array }[] {
     const value = numberRow(this.#writer.sequence);
     const rows = this.#removedRows.map((key) => ({ key: removedRow(key), value }));

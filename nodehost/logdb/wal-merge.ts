@@ -1,10 +1,10 @@
 /**
  * Replays the frames that wal-scan.ts finds, and decides for each replica whether its log is complete.
  *
- * Each record refers to the frame with its replica's previous record. If that is not the last one replayed, the replica
- * is broken. If unidentified frames are lost, every replica is unproven until a later record or checkpoint shows that
- * it lost nothing. A later checkpoint frame restores a replica whose lost records precede it and are not needed any
- * more.
+ * Each record names the frame that has its replica's previous record. If that is not the frame that was last replayed
+ * for the replica, a record is missing, and the replica is "broken". If frames of unknown content are lost, every
+ * replica is "unproven" until a later record or checkpoint shows that it lost nothing. A later checkpoint frame repairs
+ * a replica whose lost records precede the checkpoint and are not needed any more.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { ReplicaKey } from "./port.js";
@@ -33,7 +33,7 @@ export interface GoodFrame {
 /** Frames that were durable once and cannot be read. */
 export interface LostFrames {
   readonly what: string;
-  /** Tables of contents that are still readable. */
+  /** The tables of contents of the lost frames, as far as they are still readable. */
   readonly named: readonly { readonly kind: FrameKind; readonly toc: readonly TocEntry[] }[];
   /** True if some of the lost frames could not be identified. */
   readonly unknown: boolean;
@@ -202,7 +202,9 @@ export class Merge {
     }
   }
 
-  /** The replayed state is incomplete, so take the checkpoint's state and continue from there. */
+  /**
+   * Replaces the replica's replayed state, which is incomplete, by the checkpoint's state. Replay continues from there.
+   */
   #adopt(replica: WalReplica, row: CheckpointRow, lastSequence: number): void {
     if (row.bootstrap.length > 0) decodeBootstrap(row.bootstrap);
     replica.bootstrapBytes = row.bootstrap;

@@ -1,9 +1,10 @@
 /**
- * Opens the log: reads the checkpoint store, replays the segments, then makes what was read durable before anything
- * relies on it: rewrites the last frame in place and syncs every segment.
+ * Opens the log. It reads the checkpoint store and replays the segments. Before anything relies on what was read, it
+ * makes that durable, by rewriting the last frame in place and syncing every segment.
  *
- * Refuses to open directories that do not belong together, such as another data set, or a missing or unlisted WAL:
- * DL_ERR_DATA_LOST, DL_ERR_LOGDB_CORRUPT. Damage of single replicas is reported for these only (see port.ts).
+ * Directories that do not belong together are refused with DL_ERR_DATA_LOST or DL_ERR_LOGDB_CORRUPT: for example a log
+ * of another data set, or a missing or unlisted WAL. Damage that affects single replicas is reported only for those
+ * replicas (see port.ts).
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env } from "../../shared/env/env.js";
@@ -49,13 +50,13 @@ export interface WalLogDbOptions {
   readonly dataSetId: DataSetId;
   readonly env: Env;
   readonly checkpointStore: CheckpointStoreFactory;
-  /** Called once when durability can no longer be promised: the host must stop. */
+  /** Called once when durability can no longer be guaranteed: the host must stop. */
   readonly onFatal: (error: FatalStorageError) => void;
   /** Default: 8 MiB, growing to 64 MiB. */
   readonly segmentSizes?: SegmentSizes;
   /** Default: LIMITS.walWriteDeadlineMs. */
   readonly writeDeadlineMs?: number;
-  /** Idle time after which the last frame is sealed. Default: 10. */
+  /** Idle time after which an empty frame is written, which proves that the last frame was complete. Default: 10. */
   readonly sealAfterMs?: number;
   /**
    * With more than `above` segments, live blocks of the oldest one are moved at a limited rate. Defaults:
@@ -80,7 +81,10 @@ interface OpenResources {
   fail: (error: Error) => void;
 }
 
-/** Rejects with an OpError (see the header) or a FatalStorageError, after it has released everything. */
+/**
+ * Opens and recovers the log. Rejects with an OpError (see the top of this file) or a FatalStorageError, after it has
+ * released all resources.
+ */
 export async function openWalLogDb(options: WalLogDbOptions): Promise<WalLogDb> {
   const resources: OpenResources = { log: undefined, store: undefined, segments: undefined, fail: () => undefined };
   const overdue = new Promise<never>((_, reject) => {

@@ -24,7 +24,7 @@ interface Wanted {
   readonly last: Index;
 }
 
-/** See LogDb.read. Throws MovedError if the log changed during the read: try again. */
+/** Implements `LogDb.read`. Throws MovedError if the log changed during the read; the caller should then try again. */
 export async function readBlocks(
   replica: WalReplica,
   wanted: Wanted,
@@ -41,7 +41,7 @@ export async function readBlocks(
     ranges.push(range);
     bytes += range.length;
   }
-  // Copy the bounds before the read, because a concurrent truncation clips the ranges in place.
+  // Copy the bounds before the read, because a concurrent truncation changes the ranges in place.
   const clips = ranges.map((range) => ({
     first: Math.max(range.first, wanted.first),
     last: Math.min(range.last, wanted.last),
@@ -75,12 +75,12 @@ function spanLength(ranges: readonly WalRange[], at: number): number {
   return count;
 }
 
-/** Not a Buffer: callers rely on slice() making a copy. */
+/** Allocates uninitialized bytes. The result is not a Buffer, because callers rely on `slice()` making a copy. */
 function allocate(length: number): Uint8Array {
   return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
 }
 
-/** A buffer that is reused for consecutive spans, because allocating many buffers triggers full garbage collections. */
+/** A buffer that is reused for consecutive reads, because allocating many buffers triggers full garbage collections. */
 class SpanBuffer {
   #bytes: Uint8Array | undefined;
 
@@ -91,8 +91,9 @@ class SpanBuffer {
 }
 
 /**
- * Reads a span and copies its blocks out. Views would keep the gaps between the blocks in memory, which can be a
- * hundred times larger than the blocks, and which no memory budget counts.
+ * Reads neighbouring blocks with one read, and copies the blocks out of the read buffer. Views would keep the gaps
+ * between the blocks in memory. These gaps can be a hundred times larger than the blocks, and no memory budget counts
+ * them.
  */
 async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: SpanBuffer): Promise<Uint8Array[]> {
   const head = span[0] as WalRange;

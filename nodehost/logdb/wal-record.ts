@@ -112,7 +112,7 @@ export function relocatedBytes(blocks: readonly RecordBlock[]): number {
   return bytes;
 }
 
-/** Writes exactly `relocatedBytes` bytes: blocks that are in the log already and move to this place. */
+/** Writes the record of blocks that are already in the log and move into this frame. Its size is `relocatedBytes`. */
 export function writeRelocated<B extends RecordBlock>(
   frame: FrameBuilder,
   blocks: readonly B[],
@@ -148,12 +148,12 @@ export interface DecodedUpdate {
   readonly compactTerm: Term;
   readonly remove: boolean;
   readonly fence: FenceReason | undefined;
-  /** The blocks only change their place; the log's content stays the same. */
+  /** True if the blocks have only moved to a new position on disk. The log's content stays the same. */
   readonly relocated: boolean;
   readonly blocks: readonly StoredBlock[];
 }
 
-/** Throws MalformedError. The checksum of the frame's body must be verified before. */
+/** Decodes one record of a data frame, whose checksum must already be verified. Throws MalformedError. */
 export function decodeUpdate(bytes: Uint8Array, offset: number, length: number): DecodedUpdate {
   const r = new ByteReader(bytes, offset, offset + length);
   const flags = r.u32();

@@ -1,16 +1,17 @@
 /**
- * Moves live blocks out of the oldest segment, so that its file can be reused. It starts when there are too many
- * segments. By then the engine has asked the replicas with entries in that segment to take snapshots, so the remaining
- * blocks belong to busy, stopped or idle replicas. Blocks are appended to the log itself: a second store would need an
- * ordering and a recovery of its own, and an idle block costs only one write per cycle through the log.
+ * Moves live blocks (those whose entries are still in a replica's log) out of the oldest segment, so that its file can
+ * be reused. This starts when there are too many segments. By then the engine has asked the replicas with entries in
+ * that segment to take snapshots, so the remaining blocks belong to busy, stopped or idle replicas. The blocks are
+ * appended to the log itself. A second store would need its own ordering and recovery, and an idle block costs only one
+ * write per cycle through the log.
  *
- * Moving must free space: a log full of live blocks would otherwise rewrite itself forever. So the oldest segments must
+ * Moving must free space, or a log full of live blocks would rewrite itself forever. So the oldest segments must
  * contain enough dropped entries, and the bytes moved are limited by the bytes written. A segment may also be moved
- * once just to pack its frames.
+ * once just to pack its blocks more densely.
  *
- * Invariants: a block is moved unchanged, with the clipping that it has when its record is written. Its old place stays
- * valid until the new one is durable. One record is in flight at a time. A block with a wrong checksum stays where it
- * is, and reads report it.
+ * Invariants: a block is moved unchanged, with the range of live entries that it has when its record is written. Its
+ * old position stays valid until the new position is durable. One record is in flight at a time. A block with a wrong
+ * checksum stays where it is, and reads report it.
  */
 
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -80,7 +81,10 @@ export class Relocator {
   readonly #pinned = new WeakSet<Segment>();
   #bytesMoved = 0;
   #later: TimerHandle | undefined;
-  /** Live bytes of each segment at its last change, since the log became too long. */
+  /**
+   * For each segment, its live bytes at their last change and the time of that change. Kept only while the log is too
+   * long.
+   */
   readonly #seen = new Map<Segment, { readonly liveBytes: number; readonly atMs: TimeMs }>();
 
   constructor(ports: RelocatorPorts) {
@@ -105,7 +109,7 @@ export class Relocator {
     );
   }
 
-  /** Starts no further record. Resolves when no read is running. */
+  /** Stops moving blocks. Resolves when no read is running any more. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#later?.cancel();
@@ -270,8 +274,9 @@ export class Relocator {
 }
 
 /**
- * Bytes of a segment that become free if its live blocks are moved. If a segment mostly contains moved blocks, its
- * frames are already packed: then only dropped entries count.
+ * Returns the bytes of a segment that become free if its live blocks are moved. Moving also saves the padding of
+ * frames, except if the segment mostly contains blocks that were already moved and so are densely packed. Then only
+ * dropped entries count.
  */
 export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: Segment): number {
   const isPacked = movedBytes * 2 >= length;
@@ -302,8 +307,8 @@ class Relocation implements Append {
   }
 
   /**
-   * Takes the blocks of the chunk that are still in the log, with their current clipping. The log does not change
-   * between this call and `apply`.
+   * Builds the append from the blocks of `chunk` that are still in the log, with their current first and last index.
+   * The log does not change between this call and `apply`.
    */
   static of(chunk: readonly Move[], read: ReadonlyMap<WalRange, Uint8Array>): Relocation | undefined {
     const parts = new Map<WalReplica, MovedBlock[]>();

@@ -1,5 +1,6 @@
 /**
- * The log keeps this in memory for each replica: numbers, encoded small records, and the positions of its blocks.
+ * The state that the log keeps in memory for each replica: indexes, small encoded records, and the positions of its
+ * blocks.
  * Records are decoded only on request, because a host may have tens of thousands of replicas.
  *
  * Invariant: it changes only after the frame with the change is durable.
@@ -80,7 +81,7 @@ export class WalReplica implements ReplicaKey {
     this.log.append(range);
   }
 
-  /** Changes the position of entries that the log has already. False if the log has no such range. */
+  /** Records the new position of entries that have been moved. Returns false if the log has no such range. */
   placeRange(range: WalRange): boolean {
     const placed = this.log.place(range);
     if (!placed) return false;

@@ -6,7 +6,8 @@ import type { ReplicaKey } from "./port.js";
 
 export const FORMAT_ROW = "format";
 /**
- * Holds a sequence that was durable when the row was written. If the log ends below that sequence, its tail is lost.
+ * Key of the row that stores the log's floor: a sequence that was durable when the row was written. If the log ends
+ * below that sequence, its tail is lost.
  */
 export const FLOOR_ROW = "floor";
 export const INCOMPLETE_ROW = "incomplete";
@@ -16,7 +17,7 @@ export function removedRow(key: ReplicaKey): string {
   return `${REMOVED_PREFIX}${key.shardId}/${key.replicaId}`;
 }
 
-/** undefined if the row is of another kind. */
+/** Parses the key of a row that marks a removed replica. Returns undefined if the row is of another kind. */
 export function removedKey(row: string): ReplicaKey | undefined {
   if (!row.startsWith(REMOVED_PREFIX)) return undefined;
   const [shard, replica] = row.slice(REMOVED_PREFIX.length).split("/");

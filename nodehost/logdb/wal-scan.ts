@@ -50,7 +50,10 @@ interface Gap {
   readonly where: string;
   /** Damaged frames in it that still have a readable header, by sequence. */
   readonly named: Map<number, { readonly kind: FrameKind; readonly toc: readonly TocEntry[] | undefined }>;
-  /** A segment is missing or short, or the log ends below its floor, so the gap cannot be a torn write. */
+  /**
+   * True if the gap is certainly lost data and not a torn write: a segment is missing or short, or the log ends below a
+   * sequence that is known to have been durable.
+   */
   certain: boolean;
   remains: { readonly segment: Segment; readonly at: number }[];
 }
@@ -98,7 +101,7 @@ export class Scan {
     this.#openGap(`${segment.fileName}, ${bytes.length} of ${segment.length} bytes long`).certain = true;
   }
 
-  /** `floor` is a sequence that is known to have been durable. */
+  /** Ends the scan and returns its result. `floor` is a sequence that is known to have been durable. */
   finish(floor: number): ScanResult {
     if (this.#last < floor) this.#openGap(`frames up to ${floor}`).certain = true;
     const gap = this.#gap;
@@ -155,7 +158,10 @@ export class Scan {
     segment.damaged = segment.damaged || header.sequence > this.#last + 1;
   }
 
-  /** A good frame with this sequence was found, so everything between it and the last good frame was durable once. */
+  /**
+   * Call it when a good frame with this sequence is found. Every frame between it and the previous good frame was then
+   * durable once, and is reported as lost.
+   */
   #closeGap(sequence: number, where: string): void {
     const gap = this.#gap ?? (sequence === this.#last + 1 ? undefined : this.#openGap(`frames before ${where}`));
     if (gap === undefined) return;

@@ -2,9 +2,9 @@
  * The segment files of the WAL: creates and zero-fills them in advance, and reuses or removes them when they have no
  * live entries. One operation runs at a time, concurrently with appends.
  *
- * Invariants: a file is in the durable list before its first frame is written, and leaves the list before it is reused
- * or removed. So a listed file that is missing or short is damage, and an unlisted one is garbage. Ids increase; the
- * generation of a file increases with each use.
+ * Invariants: a file is added to the segment list in the checkpoint store before its first frame is written, and leaves
+ * the list before it is reused or removed. So a listed file that is missing or short is damage, and an unlisted file is
+ * garbage. Ids increase; the generation of a file increases with each use.
  */
 import { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -28,14 +28,18 @@ const ZERO_PIECE_BYTES = 32 * 1024;
  * otherwise have to wait.
  */
 const ZERO_STEP_BYTES_MIN = 1024 * 1024;
-/** On a slow disk the steps stay smaller, because each must finish within the write deadline. */
+/**
+ * Maximum size of a zero-fill step. On a slow disk the steps stay smaller, because each must finish within the write
+ * deadline.
+ */
 const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
 const ZERO_SPEED_FACTOR = 2;
 
 export const SEGMENTS_ROW = "segments";
 /**
- * The most segments that a busy log frees in one go when its replicas are compacted. With fewer spares, some files
- * would be removed, and soon be created and zero-filled again.
+ * Maximum number of spare files that are kept for reuse. It equals the most segments that a busy log frees at once when
+ * its replicas are compacted. With fewer spares, some files would be removed, and soon be created and zero-filled
+ * again.
  */
 const SPARES_MAX = LIMITS.logSegmentsMax;
 /** Length of the shortest segment that is created when the disk has no space for a longer one. */
@@ -43,7 +47,7 @@ const LEAST_BYTES = 1024 * 1024;
 const FILE_PREFIX = "wal-";
 const FILE_SUFFIX = ".seg";
 
-/** A file in the durable list. */
+/** One file in the segment list, which is kept in the checkpoint store. */
 export interface SegmentRecord {
   readonly id: number;
   readonly generation: number;
@@ -264,7 +268,8 @@ export class SegmentSet {
   }
 
   /**
-   * A crash before the list is updated leaves a listed spare without file and an unlisted file. Recovery drops both.
+   * Renames a spare file for use as a new segment. A crash before the segment list is updated leaves a listed spare
+   * without a file, and an unlisted file. Recovery drops both.
    */
   async #reuse(spare: SegmentRecord, record: SegmentRecord): Promise<SegmentRecord> {
     const { files, walDir, watch } = this.#options;
@@ -388,7 +393,9 @@ async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promis
   }
 }
 
-/** Size of the next step. `filled` is the number of bytes that the log wrote during the last one. */
+/**
+ * Returns how many zeros to write in the next step. `filled` is the bytes that the log wrote during the previous step.
+ */
 export function stepBytes(now: {
   readonly zerosLeft: number;
   readonly roomLeft: number;

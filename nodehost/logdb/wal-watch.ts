@@ -65,8 +65,9 @@ export class Watch {
   }
 
   /**
-   * How much the next write may contain, after one of `bytes` took `tookMs`. A slow disk is not a broken one, so a write
-   * must end well before the deadline. A small write says little about the bandwidth, so the size grows in steps.
+   * Returns how many bytes the next write may have, given that a write of `bytes` took `tookMs`. A slow disk must not
+   * be mistaken for a broken disk, so a write must end well before the deadline. A small write says little about the
+   * bandwidth, so the size grows gradually.
    */
   safeBytes(bytes: number, tookMs: number): number {
     return bytes * Math.min(GROWTH_MAX, (DEADLINE_SHARE * this.#deadlineMs) / tookMs);

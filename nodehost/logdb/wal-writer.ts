@@ -16,10 +16,13 @@ import type { Watch } from "./wal-watch.js";
 
 /** Space that appends with entries leave free in each segment, so that appends that only free space still fit. */
 const RESERVE_BYTES_MAX = 256 * 1024;
-/** Space that all appends leave free, so that the last frame of a segment can be sealed. */
+/** Space that all appends leave free in a segment, so that a final seal frame (see `seal`) always fits. */
 const SEAL_BYTES = frameLayout(0, 0).totalBytes;
 const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
-/** Each piece costs a flush. A disk must write this much within the write deadline. */
+/**
+ * Minimum size of the pieces in which a large frame is written. Each piece costs a flush. A disk must be able to write
+ * this much within the write deadline.
+ */
 const PIECE_BYTES_MIN = 2 * 1024 * 1024;
 const PREPARE_RETRY_MS = 1000;
 /**
@@ -54,9 +57,9 @@ export class WalWriter {
   #lastWriteMs = 0;
   #spare: Promise<Segment | undefined> | undefined;
   #prepareAfterMs = 0;
-  /** The disk had no space for the next segment at the last attempt. */
+  /** True if the disk had no space for the next segment at the last attempt. */
   #noNext = false;
-  /** An append waits for the next segment. */
+  /** True while an append waits for the next segment. */
   #rotating = false;
   #triesLater = false;
   #failed: (error: unknown) => void = () => {};
@@ -90,7 +93,7 @@ export class WalWriter {
     return this.#segment;
   }
 
-  /** True if the last frame is a seal, or there is no frame. */
+  /** True if the last frame is a seal (see `seal`), or there is no frame. */
   get sealed(): boolean {
     return this.#sealed;
   }
@@ -99,7 +102,7 @@ export class WalWriter {
     return this.#lastWriteMs;
   }
 
-  /** See LogRoom. */
+  /** How much the log can still accept while the disk is full; see LogRoom. */
   get room(): LogRoom {
     if (!this.#noNext || this.#segment === undefined) return "ample";
     const { length } = this.#segment;
@@ -141,7 +144,10 @@ export class WalWriter {
     return { durable: this.#put(FrameKind.Data), ranges };
   }
 
-  /** Writes a frame without records, so that later damage of the previous frame cannot be mistaken for a torn write. */
+  /**
+   * Writes a seal: a frame without records, which proves that the previous frame was durable. Later damage of that
+   * frame then cannot be mistaken for a torn write. Returns undefined if the current segment cannot take the frame.
+   */
   seal(): Promise<void> | undefined {
     const segment = this.#segment;
     if (segment === undefined || segment.damaged || this.#offset + SEAL_BYTES > segment.length) return undefined;
@@ -272,7 +278,7 @@ export class WalWriter {
   }
 }
 
-/** Bytes of a segment that may be used. Only appends without entries may use the reserve. */
+/** Returns the bytes of a segment that an append may use. Only appends without entries may use RESERVE_BYTES_MAX. */
 function usable(length: number, hasBlocks: boolean): number {
   return length - SEAL_BYTES - (hasBlocks ? Math.min(RESERVE_BYTES_MAX, length / 16) : 0);
 }
