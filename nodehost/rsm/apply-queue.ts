@@ -37,7 +37,7 @@ export class ApplyQueue {
     this.#crc32 = crc32;
   }
 
-  /** Highest index that was enqueued or covered by a restore. */
+  /** Highest index that was enqueued, or is covered by a restored snapshot. */
   get last(): Index {
     return this.#last;
   }
@@ -49,7 +49,7 @@ export class ApplyQueue {
 
   push(block: EntryBlock): void {
     if (block.last <= this.#last) return;
-    // Not `assert`: its message would be built for every block, and blocks arrive in nearly every turn.
+    // This is not an `assert`, whose message would be built for every block on this hot path.
     if (block.first > this.#last + 1) {
       throw new AssertionError(`entries up to ${this.#last} are queued, the next block is ${block.first}`);
     }

@@ -1,15 +1,20 @@
 /**
- * Applies committed entries to the machine within a time budget: one by one to memory machines without `updateBatch`,
- * in batches to others. Entries that an on-disk machine already contains only update membership and sessions.
+ * Applies committed entries to the state machine within a time budget: one by one to in-memory state machines without
+ * `updateBatch`, and in batches to all others. Entries that an on-disk state machine already contains only update
+ * membership and sessions.
  *
  * Invariants:
- * - The sink gets results in log order, after `applied` covers them, and only for keys of this replica and incarnation.
+ * - The sink gets results in log order, after `applied` covers them, and only for entries that this incarnation of this
+ *   replica has proposed.
  * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are given to it again.
- * - After an exception, an invalid result or a wrong block checksum, the MachineFailure stays and nothing is applied.
- * - Results are checked on every replica, not only where a caller waits, so that a broken machine fails on all of them.
- * - A full disk is no failure of an on-disk machine, which is reopened (MachineLost): its memory may hold part of the
- * batch, but its disk is intact.
- * - If an update finds damaged data, the on-disk machine is only halted: its replica still stores entries and votes.
+ * - After an exception, an invalid result or a wrong block checksum, the MachineFailure is permanent and nothing more
+ *   is applied.
+ * - Results are checked on every replica, not only where a caller waits, so that a broken state machine fails on all
+ *   replicas.
+ * - A full disk does not fail an on-disk state machine, which is reopened instead (MachineLost). Its memory may hold
+ *   part of the batch, but its data on disk is intact.
+ * - If an update finds damaged data, the on-disk state machine is only halted: its replica still stores entries and
+ *   votes.
  */
 import { defined } from "../../shared/assert.js";
 import type { OpError } from "../../shared/errors.js";
@@ -44,12 +49,12 @@ type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<
 export class Applier {
   /** Client sessions at `applied`, except while an update is in flight. */
   readonly sessions: SessionTable;
-  /** Progress of an on-disk machine; undefined for other kinds. */
+  /** Progress of an on-disk state machine; undefined for other kinds. */
   readonly disk: DiskProgress | undefined;
   readonly checks = new StateChecks();
-  /** An update found the disk full. The replica must be started again. */
+  /** True if an update has found the disk full. The replica must then be restarted. */
   lacksRoom = false;
-  /** An update has found damaged data, so the machine's memory may hold part of a batch. */
+  /** True if an update has found damaged data. The state machine's memory may then hold part of a batch. */
   isHalted = false;
   readonly #halts: (damage: OpError) => boolean;
   readonly #options: RsmOptions;
@@ -61,13 +66,16 @@ export class Applier {
   #updating: Promise<void> | undefined;
   /** The last entry of the newest asynchronous batch. */
   #batchEnd: Index = 0;
-  /** The last entry whose records an on-disk machine was asked to prefetch. */
+  /** The last entry whose records an on-disk state machine was asked to prefetch. */
   #prefetched: Index = 0;
   #stopped = false;
   /** Estimated cost of one entry, to cut batches that would exceed the budget. */
   #entryCostMs = 0;
 
-  /** `halts` is called when an update finds damaged data. It returns true to halt the machine, and false to fail it. */
+  /**
+   * `halts` is called when an update finds damaged data. It returns true to halt the state machine, and false to fail
+   * it.
+   */
   constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
     this.#halts = halts;
     this.#options = options;
@@ -100,7 +108,7 @@ export class Applier {
     return this.#failure;
   }
 
-  /** The update in flight of an asynchronous machine. Rejects with MachineFailure. */
+  /** The update in flight of an asynchronous state machine. Rejects with MachineFailure. */
   get updating(): Promise<void> | undefined {
     return this.#updating;
   }
@@ -128,7 +136,10 @@ export class Applier {
     this.#membership = meta.membership;
   }
 
-  /** Halts the machine if the error reports damaged data and the replica can continue without it. Returns true then. */
+  /**
+   * Halts the state machine if the error reports damaged data and the replica can continue without it. Returns true
+   * then.
+   */
   haltsFor(error: unknown): boolean {
     if (this.disk === undefined || !isDamage(error) || !this.#halts(error)) return false;
     this.isHalted = true;
@@ -144,7 +155,7 @@ export class Applier {
 
   run(budgetMs: number): "idle" | "more" | Promise<void> {
     const { now } = this.#options;
-    // Most replicas of a turn have nothing to apply, and reading the clock costs more than the rest of this call.
+    // Most calls find nothing to apply, and reading the clock would cost more than the rest of such a call.
     const deadline = this.#queue.peek() === undefined ? 0 : now() + budgetMs;
     while (!this.#stopped && !this.isHalted) {
       const entry = this.#queue.peek();
@@ -181,7 +192,10 @@ export class Applier {
     return undefined;
   }
 
-  /** Counts as an update in flight, but leaves the entries in the queue, so that they are applied within a time budget. */
+  /**
+   * Asks an on-disk state machine to load the data that the next entries need. The prefetch counts as an update in
+   * flight, but leaves the entries in the queue, so that they are later applied within a time budget.
+   */
   #prefetch({ index }: Entry): Promise<void> | undefined {
     const { kind, machine } = this.#options.machine;
     if (kind !== "onDisk" || index <= this.#prefetched || this.disk?.holds(index) || machine.isPageCacheCold !== true)
@@ -212,7 +226,8 @@ export class Applier {
   }
 
   /**
-   * `open` returned the index of an entry that no machine ever receives, so the machine's state comes from another log.
+   * Fails the replica because its state machine's data comes from another log: `open` returned the index of an entry
+   * that is never passed to a state machine.
    */
   #failForOtherLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
@@ -340,7 +355,7 @@ export class Applier {
         if (i > 0) this.sessions.begin(entry.session, entry.index);
         this.sessions.record(entry.session, result);
       }
-      // Only Drumline's own machines have partial updates, and they never reuse a result.
+      // Results of a partial update need no copy: only built-in state machines have one, and they never reuse a result.
       if (this.#isOwn(entry)) sink.onResult(entry.key.sequence, entry.index, isPartial ? result : copyResult(result));
     }
   }
@@ -349,7 +364,10 @@ export class Applier {
     return key.replicaId === this.#options.replicaId && key.incarnation === this.#options.incarnation;
   }
 
-  /** No-ops, metadata and config changes. The machine does not see them; at a mark its state is hashed. */
+  /**
+   * Applies a no-op, metadata or config change entry. The state machine does not see these entries, but its state is
+   * hashed at an entry from `markState`.
+   */
   #applyInternal(entry: Entry): Promise<void> | undefined {
     this.#queue.take();
     if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
@@ -374,7 +392,7 @@ export class Applier {
     if (this.#isOwn(entry)) this.#options.sink.onResult(entry.key.sequence, entry.index, { value: entry.index });
   }
 
-  /** The hash of the machine's current state. */
+  /** The hash of the state machine's current state. */
   hash(priority: Priority): string | Promise<string> | undefined {
     const { machine: owned, slicer, sink } = this.#options;
     const machine: Pick<StateMachine, "getHash"> & Partial<HashedInSteps> = owned.machine;
@@ -382,7 +400,10 @@ export class Applier {
     return callReporting(sink, "getHash", call);
   }
 
-  /** Hashes the state at a mark, unless an on-disk machine is already past it and so has the state of a later index. */
+  /**
+   * Hashes the state at an entry from `markState`. Skips that if an on-disk state machine is already past the entry,
+   * because it then has the state of a later index.
+   */
   #hashAtMark(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: it would fail on every replica, and stop the shard.
@@ -404,7 +425,9 @@ export class Applier {
   }
 }
 
-/** Turns a synchronous exception into a rejection: only an asynchronous check tells whether the disk was full. */
+/**
+ * Turns a synchronous exception into a rejection, because the check whether an error means a full disk is asynchronous.
+ */
 function attempt<T>(call: () => T): T | Promise<never> {
   try {
     return call();

@@ -1,4 +1,4 @@
-/** Creates the state machine of one replica from a registered app. The result keeps kind and machine together. */
+/** Creates and validates the state machine of one replica, and returns it together with its kind. */
 import { OpError } from "../../shared/errors.js";
 import type { App, MachinePlace } from "./state-machine.js";
 import type { Machine } from "./types.js";
@@ -8,7 +8,7 @@ const METHODS = {
   onDisk: ["open", "update", "lookup", "sync", "prepareSnapshot", "saveSnapshot", "recoverFromSnapshot", "close"],
   concurrent: ["update", "lookup", "prepareSnapshot", "saveSnapshot", "recoverFromSnapshot", "close"],
 } as const;
-/** Each kind has all the methods of the following ones. */
+/** The kinds of state machine, ordered so that each kind has all the methods of the kinds after it. */
 const KINDS_BY_METHODS = ["onDisk", "concurrent", "memory"] as const;
 
 /** Names of the methods that `kind` requires and `machine` lacks. */
@@ -17,8 +17,9 @@ export function missingMethods(kind: Machine["kind"], machine: unknown): readonl
 }
 
 /**
- * Throws DL_ERR_APP_INVALID for a machine that cannot even start. Returns a warning if the machine does not fit its kind
- * in another way: it runs until the missing method is needed, which some programs never reach.
+ * Checks that a state machine has the methods of its kind. Throws DL_ERR_APP_INVALID if it cannot even start. Any other
+ * mismatch only returns a warning, because the state machine runs until the missing method is needed, which never
+ * happens in some programs.
  */
 export function checkMachine({ kind, machine }: Machine): string | undefined {
   const missing = missingMethods(kind, machine).filter(
@@ -37,7 +38,7 @@ function hasMethod(machine: unknown, method: string): boolean {
   return typeof machine === "object" && machine !== null && typeof Reflect.get(machine, method) === "function";
 }
 
-/** `place` is used by on-disk machines only. */
+/** Calls the app's factory. `place` has the data directory, which only on-disk state machines use. */
 export async function createMachine(
   app: App,
   replica: { readonly shardId: number; readonly replicaId: number },

@@ -2,14 +2,14 @@
  * Records that the data of a state machine is damaged. The replica's log is intact, so the replica keeps voting.
  * Whether it also serves reads depends on the other voters (engine/applying/damage-case.ts).
  *
- * Invariant: damage is never forgotten while the machine is open.
+ * Invariant: damage is never forgotten while the state machine is open.
  */
 import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 
 /** Longer messages are truncated, because every report to the masters includes the message. */
 const TEXT_LENGTH_MAX = 400;
 
-/** A machine reports damage by throwing this error. */
+/** True for the error with which a state machine reports damaged data. */
 export function isDamage(error: unknown): error is OpError {
   return isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT";
 }
@@ -18,9 +18,9 @@ export class Damage {
   /** The message of the first error, which names the file. */
   readonly what: string;
   /**
-   * - undecided: the other voters have not answered yet. The machine serves what it can read.
-   * - yields: another voter is healthy, so the machine serves no reads and sends no snapshots.
-   * - servesOn: no other voter is healthy. The machine serves what it can read.
+   * - undecided: the other voters have not answered yet. The state machine serves what it can read.
+   * - yields: another voter is healthy, so the state machine serves no reads and sends no snapshots.
+   * - servesOn: no other voter is healthy. The state machine serves what it can read.
    */
   verdict: "undecided" | "yields" | "servesOn";
 
@@ -29,7 +29,7 @@ export class Damage {
     this.verdict = hasOtherVoter ? "undecided" : "servesOn";
   }
 
-  /** After this error, clients retry on another replica. */
+  /** Returns the error with which this replica refuses calls. It makes clients retry on another replica. */
   refusal(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `the data of this replica is damaged: ${this.what}`);
   }

@@ -1,6 +1,6 @@
 /**
- * Detects that a machine's error means a full disk. A full disk does not fence the replica of an on-disk machine: the
- * replica is restarted and continues from the index that the machine's `open` returns.
+ * Detects that a state machine's error means a full disk. A full disk does not fence the replica of an on-disk state
+ * machine: the replica is restarted and continues from the index that the state machine's `open` returns.
  */
 
 import { isDiskFull } from "../../shared/errors.js";

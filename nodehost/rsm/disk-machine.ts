@@ -1,8 +1,9 @@
 /**
- * Operations that only on-disk machines need: open and check against the log, sync, recover from a received snapshot.
+ * Operations that only on-disk state machines need: opening and checking against the log, syncing, and recovering from
+ * a received snapshot.
  *
- * Invariants: at most one sync runs at a time. The payload of a received snapshot is removed only after the machine
- * holds its state durably: until then the machine is recovered from that file after a crash (P30).
+ * Invariants: at most one sync runs at a time. The payload of a received snapshot is removed only after the state
+ * machine holds its state durably. Until then, the state machine is recovered from that file after a crash (P30).
  */
 import { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -27,7 +28,7 @@ export class DiskMachine {
   }
 
   /**
-   * Opens the machine. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_APP_INVALID, or the
+   * Opens the state machine. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_APP_INVALID, or the state
    * machine's own error.
    */
   async open(found: FoundState, signal: AbortSignal): Promise<void> {
@@ -42,11 +43,12 @@ export class DiskMachine {
     this.#progress.opened(index);
   }
 
-  /** Resolves when all entries given to the machine before the call are durable in it. */
+  /** Resolves when all entries given to the state machine before the call are durable in it. */
   async sync(): Promise<void> {
     const wanted = this.#progress.machineIndex;
     while (!this.#progress.isDurable(wanted)) {
-      // Cleared in a callback: a `sync` that throws synchronously would otherwise clear it before it is assigned.
+      // Clear `#syncing` in a callback. If `sync` throws synchronously, it would otherwise be cleared before it is
+      // assigned.
       this.#syncing ??= this.#syncOnce().finally(() => {
         this.#syncing = undefined;
       });
@@ -60,8 +62,8 @@ export class DiskMachine {
   }
 
   /**
-   * Makes the machine hold the state of the recorded snapshot durably; afterwards `shrink` may be called. `source` is
-   * the snapshot's payload and is always read to its end, to verify its checksums.
+   * Makes the state machine hold the state of the recorded snapshot durably; afterwards `shrink` may be called.
+   * `source` is the snapshot's payload and is always read to its end, to verify its checksums.
    */
   async recover(meta: SnapshotMeta, source: GuardedSource, signal: AbortSignal): Promise<void> {
     const { machineIndex, shrunk } = await this.#describe(meta);
@@ -74,7 +76,7 @@ export class DiskMachine {
       return;
     }
     await source.finish();
-    // The machine contains this state, but maybe not durably, and the log that had these entries is gone.
+    // The state machine already has this state, but maybe not durably, and the log entries that led to it are gone.
     await this.sync();
   }
 

@@ -1,18 +1,18 @@
 /**
- * Tracks which entries an on-disk machine contains and which of them are durable, and checks the index that `open`
- * returns against the log and the newest snapshot record.
+ * Tracks which entries an on-disk state machine contains and which of them are durable, and checks the index that
+ * `open` returns against the log and the newest snapshot record.
  *
  * Invariants:
- * - An entry that the machine contains is never given to it again (P31).
- * - A snapshot at index S is recorded only when every entry up to S that the machine received is durable in it. So
- * after any crash the machine is not behind S.
- * - A machine that is ahead of its log or behind its snapshot does not run.
+ * - An entry that the state machine contains is never given to it again (P31).
+ * - A snapshot at index S is recorded only when every entry up to S that the state machine received is durable in it.
+ *   So after any crash the state machine is not behind S.
+ * - A state machine that is ahead of its log or behind its snapshot does not run.
  */
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { DiskSnapshot } from "./snapshot-format.js";
 
-/** The log and the newest recorded snapshot at the time the machine is opened. */
+/** The log and the newest recorded snapshot at the time the state machine is opened. */
 export interface LogAtOpen {
   /** Last entry in the log, 0 if the log never had one. */
   readonly last: Index;
@@ -24,24 +24,24 @@ export class DiskProgress {
   #given: Index = 0;
   #synced: Index = 0;
 
-  /** Last entry that the machine contains. */
+  /** Last entry that the state machine contains. */
   get machineIndex(): Index {
     return this.#given;
   }
 
-  /** Last entry that the machine contained when it was opened or recovered. */
+  /** Last entry that the state machine contained when it was opened or recovered. */
   get held(): Index {
     return this.#held;
   }
 
-  /** The machine was opened, or recovered and synced, at this index. */
+  /** Records that the state machine was opened, or recovered and synced, at this index. */
   opened(index: Index): void {
     this.#held = index;
     this.#given = index;
     this.#synced = index;
   }
 
-  /** True if the machine already contains this entry, so that applying it would double its effect. */
+  /** True if the state machine already contains this entry, so that applying it would double its effect. */
   holds(index: Index): boolean {
     return index <= this.#held;
   }
@@ -50,26 +50,29 @@ export class DiskProgress {
     this.#given = index;
   }
 
-  /** Records the end of a sync that began when the machine was at `index`. */
+  /** Records the end of a sync that began when the state machine was at `index`. */
   synced(index: Index): void {
     if (index > this.#synced) this.#synced = index;
   }
 
-  /** True if everything that the machine received up to `index` is durable. */
+  /** True if everything that the state machine received up to `index` is durable. */
   isDurable(index: Index): boolean {
     return Math.min(index, this.#given) <= this.#synced;
   }
 
-  /** The machine index for a snapshot at `applied`, which may be below the machine's own index after a start. */
+  /**
+   * Returns the `machineIndex` to record in a snapshot at `applied`. After a start, `applied` may be below the index
+   * that the state machine already contains.
+   */
   checkpointIndex(applied: Index): Index {
     return Math.min(this.#given, applied);
   }
 }
 
 /**
- * Checks the index that a machine's `open` returned. DL_ERR_MACHINE_AHEAD and DL_ERR_MACHINE_BEHIND mean that machine
- * and log do not belong together, so neither can be trusted. A machine behind a snapshot with payload passes: it is
- * recovered from that snapshot.
+ * Checks the index that a state machine's `open` returned. DL_ERR_MACHINE_AHEAD and DL_ERR_MACHINE_BEHIND mean that the
+ * state machine and the log do not belong together, so neither can be trusted. A state machine that is behind a
+ * snapshot with a payload passes the check, because it is then recovered from that snapshot.
  */
 export function checkOpened(index: Index, found: LogAtOpen): void {
   const { last, snapshot } = found;

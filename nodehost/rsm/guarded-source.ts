@@ -1,6 +1,6 @@
 /**
- * The payload of a stored snapshot on its way to a machine. `finish` reads what the machine left unread and throws any
- * read error, even one that the machine swallowed, so that a damaged file is always detected.
+ * Wraps the payload of a stored snapshot while a state machine reads it. `finish` reads what the state machine left
+ * unread, and throws any read error, even one that the state machine swallowed. So a damaged file is always detected.
  */
 import type { SnapshotSource } from "./state-machine.js";
 

@@ -1,9 +1,9 @@
 /**
- * Long jobs of one replica (save, restore), which can be aborted, and the holds that stop updates of the machine
- * meanwhile.
+ * Tracks the long-running jobs of one replica, such as saving or restoring a snapshot, so that they can be aborted. A
+ * job can also pause the updates of the state machine, by taking a "hold".
  *
- * Invariants: `held()` returns a promise as long as a hold exists; it resolves, never rejects, when the last hold is
- * released. `abort` resolves only after the job has ended, so that close can wait for it.
+ * Invariants: `held()` returns a promise as long as a hold exists. That promise resolves when the last hold is
+ * released, and never rejects. `abort` resolves only after the job has ended, so that closing can wait for the job.
  */
 
 export interface Job {
@@ -47,7 +47,10 @@ export class Jobs {
     await Promise.all([...(this.#running ?? [])].map((job) => job.abort()));
   }
 
-  /** Takes a hold. The returned function releases it; further calls of it do nothing. */
+  /**
+   * Pauses updates of the state machine until the returned function is called. Further calls of that function do
+   * nothing.
+   */
   hold(): () => void {
     this.#holds += 1;
     this.#free ??= promiseWithRelease();

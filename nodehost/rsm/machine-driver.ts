@@ -1,6 +1,6 @@
 /**
- * Drives a machine of any kind through test commands, as strictly as the contract allows: it overwrites command bytes
- * after each call, detects use of clock and randomness, and returns snapshots in chunks of any size.
+ * A test driver for a state machine of any kind, as strict as the contract allows. It overwrites the bytes of each
+ * command after the call, detects use of the clock and of randomness, and feeds snapshots back in chunks of any size.
  */
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
@@ -14,32 +14,33 @@ import type { Machine } from "./types.js";
 
 export const NEVER: AbortSignal = new AbortController().signal;
 /**
- * Only the start of a snapshot is fed in tiny chunks. That splits every kind of field, without making a machine that
- * writes each chunk to a file take minutes. The size of later chunks is a prime, so that they split records anywhere.
+ * Only the start of a snapshot is fed in tiny chunks. That splits every kind of field, without making a state machine
+ * that writes each chunk to a file take minutes. The size of later chunks is a prime, so that they split records
+ * anywhere.
  */
 const SMALL_CHUNKS_BYTES = 512;
 const LATER_CHUNK_BYTES = 1_021;
 
-/** Disk space for the machines under test. */
+/** Disk space for the state machines under test. */
 export interface KitDisk {
   /** Creates a new, empty directory. */
   place(): Promise<MachinePlace>;
   /**
    * Copies a directory as a crash at this moment would leave it: without unsynced data, or at least without data in the
-   * memory of the process. The machine there stays open and is idle.
+   * memory of the process. The state machine there stays open and is idle.
    */
   crash(place: MachinePlace): Promise<MachinePlace>;
-  /** Needed for machines that add files to their snapshots. */
+  /** Needed for state machines that add files to their snapshots. */
   readonly files?: Files;
 }
 
-/** Data that a machine saved: the bytes, and copies of the files that it added. */
+/** Data that a state machine saved: the bytes, and copies of the files that it added. */
 export interface Saved {
   readonly bytes: Uint8Array;
   readonly files: readonly SnapshotFileInfo[];
 }
 
-/** Copies the files that a machine adds into a directory of their own on the kit's disk. */
+/** Copies the files that a state machine adds to a snapshot into a new directory on the test disk. */
 export class SavedFiles implements SnapshotFiles {
   readonly #disk: KitDisk;
   #collecting: Promise<{ readonly collector: FileCollector; readonly directory: string }> | undefined;
@@ -75,18 +76,20 @@ export class MachineDriver {
   readonly found: string[] = [];
   /** The places where `update` read the current time through `Date`. That is harmless if the time is only logged. */
   readonly dateReads = new Set<string>();
-  /** `update` has thrown or returned an invalid result, so a host would have stopped the replica. */
+  /** True if `update` has thrown or returned an invalid result, so that a host would have stopped the replica. */
   hasFailed = false;
   readonly #commands: readonly Uint8Array[];
   readonly #filler: number;
   /** Undefined unless `watchDates` was called. */
   #clockAheadMs: number | undefined;
 
-  /** Each replica overwrites used commands with a different byte, so machines that keep a view of `cmd` diverge. */
+  /**
+   * Each replica overwrites used commands with a different byte, so state machines that keep a view of `cmd` diverge.
+   */
   constructor(machine: Machine, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
     this.#commands = commands;
-    // Printable, so that two fillers also differ as text.
+    // The filler byte is printable, so that the fillers of two replicas also differ as strings.
     this.#filler = "A".charCodeAt(0) + replicaId;
   }
 
@@ -97,7 +100,10 @@ export class MachineDriver {
     this.#clockAheadMs = aheadMs;
   }
 
-  /** Applies commands `from` up to, but without, `to`. Returns one text per result. */
+  /**
+   * Applies the commands from `from` (inclusive) to `to` (exclusive), `batch` at a time. Returns each result as a
+   * string.
+   */
   async apply(from: number, to: number, batch: number): Promise<string[]> {
     const texts: string[] = [];
     for (let at = from; at < to; at += batch) {
@@ -118,7 +124,7 @@ export class MachineDriver {
         this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}. Refuse a command with a result`);
         texts.push(...entries.map(() => `threw ${errorText(error)}`));
       }
-      // `cmd` is valid during the call only: overwriting it exposes a machine that keeps the view.
+      // `cmd` is valid during the call only: overwriting it exposes a state machine that keeps the view.
       for (const { cmd } of entries) cmd.fill(this.#filler);
     }
     return texts;
@@ -138,7 +144,9 @@ export class MachineDriver {
     return { bytes: concat(chunks), files: await files.list() };
   }
 
-  /** Like those of a real snapshot, the files exist only during the recovery. */
+  /**
+   * Restores saved data into the state machine. As in a real snapshot, the added files exist only during the recovery.
+   */
   async recover({ bytes, files }: Saved, chunkBytes: number, disk: KitDisk): Promise<void> {
     const copies = new SavedFiles(disk);
     for (const { fileId, path, metadata } of files) await copies.addFile(fileId, path, metadata);
@@ -147,7 +155,7 @@ export class MachineDriver {
     for (const { path } of list) await disk.files?.remove(path);
   }
 
-  /** Does nothing for machines in memory. */
+  /** Syncs an on-disk state machine. Does nothing for the other kinds. */
   async sync(): Promise<void> {
     if (this.machine.kind === "onDisk") await this.machine.machine.sync();
   }
@@ -167,7 +175,7 @@ export class MachineDriver {
     const results: Result[] = [];
     for (const entry of entries) {
       const result = await this.#watched(() => machine.update(entry));
-      // A host copies each result before the next update, so a machine may reuse it.
+      // A host copies each result before the next update, so a state machine may reuse it.
       results.push(resultProblem(result) === undefined ? copyResult(result) : result);
     }
     return results;
@@ -239,7 +247,7 @@ function callerOf(error: Error): string {
 
 /**
  * True for a stack frame in node_modules. Dependencies may use randomness, for example to name database transactions;
- * if it reaches the state, the comparison of two machines detects it.
+ * if it reaches the state, the comparison of two state machines detects it.
  */
 function isPackage(frame: string): boolean {
   return /[\\/]node_modules[\\/]/.test(frame);
@@ -253,7 +261,7 @@ async function* inChunks(bytes: Uint8Array, chunkBytes: number): AsyncGenerator<
   }
 }
 
-/** Accepts what the sink of a host accepts. */
+/** Copies what a state machine writes to a snapshot. It accepts the same types as the snapshot sink of a real host. */
 export function copyOfWritten(bytes: BytesInput): Uint8Array {
   return new Uint8Array(inputBytes(bytes, "what the machine writes"));
 }

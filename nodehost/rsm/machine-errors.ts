@@ -1,10 +1,14 @@
-/** Passes the exceptions of a machine's methods to the host's log. Elsewhere they are reduced to a text without a stack. */
+/**
+ * Passes the exceptions of a state machine's methods to the host's log. Elsewhere they are reduced to a stackless
+ * string.
+ */
 import { isDiskFull, isOpError } from "../../shared/errors.js";
 import type { RsmSink } from "./types.js";
 
 /**
- * Calls a method of the machine, and reports its exception or rejection, which the caller gets too. OpErrors, a full
- * disk and errors after an abort are not reported: they are no mistakes of the machine, and the host handles them.
+ * Calls a method of the state machine, and reports its exception or rejection to the sink. The caller gets the error
+ * too. OpErrors, a full disk and errors after an abort are not reported: they are not bugs of the state machine, and
+ * the host handles them.
  */
 export function callReporting<T>(sink: RsmSink, method: string, call: () => T, signal?: AbortSignal): T {
   const report = (error: unknown): void => {

@@ -3,9 +3,9 @@
  * same log, so a refusal is decided here, when the entry is applied, not when it is proposed.
  *
  * Invariants:
- * - An accepted change sets `configChangeIndex` to its index; a shrink keeps that index and raises the lineage instead.
- * A refused change changes nothing.
- * - An id is in at most one group, and never also in `removed`.
+ * - An accepted change sets `configChangeIndex` to its index. A "shrink", which makes one member the only voter, keeps
+ *   that index and raises the lineage instead. A refused change changes nothing.
+ * - A replica id is in at most one of `voters`, `nonVotings` and `witnesses`, and then not in `removed`.
  * - A witness stays a witness until it is removed.
  * - A shard that has voters keeps at least one.
  * - No two members have the same target. The initial members are checked when the shard is started.
@@ -41,7 +41,9 @@ export function applyConfigChange(membership: Membership, change: ConfigChange, 
   return { membership: changed(membership, change, index), refusal: undefined };
 }
 
-/** Replaces a config change entry that cannot be decoded. Every replica refuses it in the same way. */
+/**
+ * A placeholder for a config change entry that cannot be decoded. Every replica refuses such an entry in the same way.
+ */
 const UNREADABLE_CHANGE: ConfigChange = {
   kind: "remove",
   replicaId: 0,
@@ -65,8 +67,8 @@ export function applyConfigEntry(
 }
 
 /**
- * Why the change can never be accepted, whatever is applied before it: a witness cannot become another kind of member,
- * nor the reverse. Lets a proposer refuse early.
+ * Returns a reason if the change can never be accepted, whatever is applied before it: a witness cannot become another
+ * kind of member, nor the reverse. This lets a proposer refuse the change early.
  */
 export function kindRefusal(
   m: Membership,

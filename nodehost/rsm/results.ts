@@ -1,6 +1,6 @@
 /**
- * Checks the results of machines and formats their errors. Failure texts must be equal on all replicas, even when one
- * of them runs its machine in a worker thread.
+ * Checks the results of state machines and formats their errors. Failure texts must be equal on all replicas, even when
+ * one of them runs its state machine in a worker thread.
  */
 import { copyBytes } from "../../shared/codec/bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
@@ -10,7 +10,7 @@ import type { Result } from "./state-machine.js";
 
 const SHOWN_CHARS_MAX = 60;
 
-/** The error of a machine at an entry that is not the first of its batch. */
+/** The error of a state machine at an entry that is not the first of its batch. */
 export class EntryFailure extends Error {
   readonly index: Index;
   readonly reason: unknown;
@@ -51,13 +51,15 @@ export function hashProblem(hash: unknown): string | undefined {
   return `getHash returned ${describeValue(hash)}, expected a string`;
 }
 
-/** Describes an answer of `open` that is not even a number, which is a mistake in the code and no sign of lost data. */
+/**
+ * Describes a result of `open` that is not even a number. That is a bug in the state machine, and no sign of lost data.
+ */
 export function openedProblem(index: unknown): string | undefined {
   if (typeof index === "number") return undefined;
   return `open returned ${describeValue(index)}, expected a number: the index of the last applied entry, or 0`;
 }
 
-/** Names the type, because the bigint 0 and the string "0" would otherwise look like the number 0. */
+/** Formats a value with its type, because the bigint 0 and the string "0" would otherwise look like the number 0. */
 function describeValue(value: unknown): string {
   if (typeof value === "bigint") return `the bigint ${cut(String(value), SHOWN_CHARS_MAX)}n`;
   if (typeof value === "string") return `the string ${JSON.stringify(cut(value, SHOWN_CHARS_MAX))}`;
@@ -69,8 +71,9 @@ function describeValue(value: unknown): string {
 }
 
 /**
- * Copies a result that is kept beyond the next update. The machine may reuse the object or its buffer, and `data` may be
- * a view of the command, which is part of the log. Extra fields are kept, because callers in the same process see them.
+ * Copies a result that is kept beyond the next update. The state machine may reuse the object or its buffer, and `data`
+ * may be a view of the command, which is part of the log. Extra fields are kept, because callers in the same process
+ * see them.
  */
 export function copyResult(result: Result): Result {
   const { value, data } = result;

@@ -1,14 +1,17 @@
 /**
- * The state machine manager of one replica: applies the committed log to the application's machine, keeps the applied
- * membership and client sessions, and orders apply, save and restore. apply.ts handles single entries, jobs.ts tracks
- * saves and restores, disk-machine.ts handles on-disk machines.
+ * The state machine manager of one replica. It applies the committed log to the application's state machine, keeps the
+ * applied membership and client sessions, and coordinates applying entries with saving and restoring snapshots.
+ * apply.ts handles single entries, jobs.ts tracks saves and restores, and disk-machine.ts handles on-disk state
+ * machines.
  *
  * Invariants:
  * - Entries are applied once, in index order, with one update at a time.
- * - `applied`, `membership` and the sessions change together, so that a snapshot has those of its index (P33, P36).
- * - A memory machine is not updated during a save, and no machine during a restore.
- * - The snapshot of an on-disk machine is written only after the machine is synced up to its index.
- * - Nothing runs after a MachineFailure. A halted machine is neither read, saved nor synced.
+ * - `applied`, `membership` and the sessions change together, so that a snapshot has the membership and sessions of its
+ *   index (P33, P36).
+ * - An in-memory state machine is not updated during a save, and no state machine is updated during a restore.
+ * - The snapshot of an on-disk state machine is written only after the state machine is synced up to its index.
+ * - Nothing runs after a MachineFailure. A state machine that is halted because of damaged data is neither read, saved
+ *   nor synced.
  */
 import { assert } from "../../shared/assert.js";
 import { errorText, isOpError, OpError, systemCode } from "../../shared/errors.js";
@@ -43,10 +46,10 @@ import {
 const DISK_FULL_RETRY_MS = 1_000;
 
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
-/** Empty for the restore at a replica's start, which is neither retried nor throttled. */
+/** How a restore is retried and throttled. Empty for the restore at a replica's start, which is neither. */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
-/** Errors for a lack of file descriptors or memory. They do not mean that the machine's data is damaged. */
+/** Errors for a lack of file descriptors or memory. They do not mean that the state machine's data is damaged. */
 const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN"];
 
 export class Rsm implements ReplicaStateMachine {
@@ -60,7 +63,7 @@ export class Rsm implements ReplicaStateMachine {
   #saving: Job | undefined;
   #streaming: Job | undefined;
   #restoring = false;
-  /** The restore in progress has found the disk full. */
+  /** True if the restore in progress has found the disk full. */
   #isRestoreDiskFull = false;
   /** Index of the newest snapshot saved or restored. */
   #snapshotIndex: Index = 0;
@@ -72,8 +75,8 @@ export class Rsm implements ReplicaStateMachine {
     this.#options = options;
     this.#applier = new Applier(options, (error) => {
       this.noteDamage(error);
-      // Halting keeps the replica's vote for the other voters. A sole voter is fenced instead, so that its callers get
-      // a clear error.
+      // If there are other voters, only halt the state machine, so that the replica still counts for the quorum. A sole
+      // voter is fenced instead, so that its callers get a clear error.
       return this.#hasOtherVoter;
     });
     const { machine: owned, store } = options;
@@ -164,7 +167,7 @@ export class Rsm implements ReplicaStateMachine {
     return voters.size > (voters.has(this.#options.replicaId) ? 1 : 0);
   }
 
-  /** Rethrows an error of the machine. If the error reports damaged data, records that first. */
+  /** Rethrows an error of the state machine. If the error reports damaged data, records that first. */
   #rethrow(error: unknown): never {
     throw isDamage(error) ? this.noteDamage(error).errorFor(error) : error;
   }
@@ -195,13 +198,13 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#restoring) throw new OpError("DL_ERR_SHARD_NOT_READY", "a snapshot is being restored");
     const { kind, machine } = this.#options.machine;
     const updating = this.#applier.updating;
-    // A memory machine is not queried during an update: the query waits for its end.
+    // An in-memory state machine is not queried during an update: the query waits for its end.
     if (kind !== "memory" || updating === undefined) {
       this.queries += 1;
       try {
         const found = machine.lookup(query);
-        // The answer is sent later, when a view of the state may have changed. Machines with partial updates are
-        // Drumline's own, and return no such views.
+        // Copy the answer, because it is sent later, when a view of the state may have changed. State machines with
+        // partial updates are built in, and return no such views.
         const answer = machine.partialUpdate === undefined ? copyAnswer(found) : found;
         return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
       } catch (error) {
@@ -280,7 +283,8 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#isReplaying || this.isHalted) return undefined;
     const { applied } = this;
     if (this.#lateHash?.index === applied) return this.#lateHash.hash;
-    // A caller that polls a busy replica would otherwise pile up passes over the whole state.
+    // Compute one hash at a time. Otherwise a caller that polls a busy replica would pile up passes over the whole
+    // state.
     if (this.#isHashing) return undefined;
     const hash = this.#applier.hash("background");
     if (hash === undefined || typeof hash === "string") return hash;
@@ -368,8 +372,8 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Always calls the machine's `saveSnapshot`, if necessary with a sink that fails, because only that call releases the
-   * prepared state.
+   * Saves the prepared state of a concurrent state machine. It always calls the state machine's `saveSnapshot`, if
+   * necessary with a sink that fails, because only that call releases the prepared state.
    */
   async #savePrepared(
     header: SnapshotHeader,
@@ -401,7 +405,8 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Yields to other work after each write. Not used for the kind memory, whose updates wait until the snapshot ends.
+   * Wraps a snapshot sink so that it yields to other work after each write. It is not used for the kind "memory", whose
+   * updates wait until the snapshot ends.
    */
   #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
     const { slicer } = this.#options;
@@ -412,7 +417,7 @@ export class Rsm implements ReplicaStateMachine {
     try {
       await this.#disk?.sync();
     } catch (error) {
-      // A full disk may have space again later. After any other error the machine's durable state is unknown.
+      // A full disk may have space again later. After any other error the state machine's durable state is unknown.
       if (await isDiskFullError(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       if (error instanceof MachineLost || this.#applier.haltsFor(error)) throw error;
       this.#options.sink.onMachineError?.("sync", error);
@@ -420,7 +425,9 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  /** Ends when the stream is closed, so that `close` and `restore` wait for it. */
+  /**
+   * Opens a snapshot stream, and resolves only when the stream is closed, so that `close` and `restore` wait for it.
+   */
   async #stream(machine: Streamed, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
     this.#streaming = job;
     try {
@@ -440,7 +447,8 @@ export class Rsm implements ReplicaStateMachine {
       this.#refuseIfDown();
       if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
       signal.throwIfAborted();
-      // The machine's state is ahead of the applied membership and sessions, so they would not match in a snapshot.
+      // The state machine's state is ahead of the applied membership and sessions, so they would not match in a
+      // snapshot.
       if (this.#isReplaying) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
       const header = { ...this.#newHeader(), disk: this.#diskSnapshot(false) };
       const sessions = this.#applier.sessions.encode();
@@ -505,7 +513,7 @@ export class Rsm implements ReplicaStateMachine {
     const stored = store.load(meta, onSessions);
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
-    // Urgent, because the shard lacks this replica until the end.
+    // The restore has urgent priority, because the shard lacks this replica until it ends.
     const source = new GuardedSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
     try {
       signal.throwIfAborted();

@@ -1,7 +1,8 @@
 /**
- * The client sessions of one shard, which apply a retried proposal only once. The table is part of the replicated
- * state: it may depend on the log entries and their order only. That includes the order of last use, which decides
- * about evictions. Every snapshot contains the table.
+ * The client sessions of one shard, which ensure that a retried proposal is applied only once. A client numbers its
+ * proposals, and all retries of a proposal have the same number, its "series". The session table is part of the
+ * replicated state, so it may depend only on the log entries and their order. That includes the order of last use,
+ * which decides which sessions are evicted. Every snapshot contains the table.
  *
  * Invariants:
  * - A series of a session is applied at most once while the session exists, and never after the client acknowledged it.
@@ -11,11 +12,11 @@
  * A new session starts with the index of its registration as the highest acknowledged series, so the first proposal has
  * the next number. A registration that arrives late, after its session was evicted, thus opens a session for which all
  * series used before are stale, and nothing is applied twice. Each proposal raises the series by one and takes a log
- * entry, so a series never outruns the log.
+ * entry, so a series never exceeds the log's index.
  *
- * An on-disk machine does not apply again what it contained before a crash, so the results of those entries are lost.
- * For these machines only the set of applied series is replicated state; results affect neither the hash nor evictions,
- * and when they exceed the byte limit, the oldest are dropped.
+ * After a crash, an on-disk state machine does not apply again the entries that it already contains, so their results
+ * are lost. For these state machines, only the set of applied series is replicated state. Results affect neither the
+ * hash nor evictions, and when they exceed the byte limit, the oldest results are dropped.
  */
 
 import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";
@@ -33,7 +34,9 @@ import {
 import { hash64 } from "./hash.js";
 import type { Result } from "./state-machine.js";
 
-/** What happens to an entry of a session: the machine applies it, its result is known already, or it is refused. */
+/**
+ * What happens to an entry of a session: the state machine applies it, its result is known already, or it is refused.
+ */
 export type SessionVerdict =
   | { readonly kind: "apply" }
   | { readonly kind: "answered"; readonly result: Result }
@@ -44,7 +47,10 @@ export interface SessionView {
   readonly clientId: string;
   readonly registeredAt: Index;
   readonly respondedTo: number;
-  /** By series, in order of application. Undefined: the entry was applied, but its result is lost. */
+  /**
+   * The stored results, keyed by series id, in the order in which they were applied. A value is undefined if the entry
+   * was applied, but its result is lost.
+   */
   readonly results: ReadonlyMap<number, Result | undefined>;
 }
 
@@ -52,7 +58,7 @@ export interface SessionLimits {
   readonly sessionsMax: number;
   readonly resultsMax: number;
   readonly bytesMax: number;
-  /** Set for on-disk machines, whose results are not replicated state. Default false. */
+  /** Set for on-disk state machines, whose results are not replicated state. Default false. */
   readonly resultsMayBeLost: boolean;
 }
 
@@ -123,7 +129,10 @@ export class SessionTable implements SessionAges {
     return old;
   }
 
-  /** Decides about the entry at `index`. After "apply", pass the machine's result to `record`. */
+  /**
+   * Decides whether the entry at `index` is applied, answered with a known result, or refused. After the verdict
+   * "apply", pass the state machine's result to `record`.
+   */
   begin(entry: EntrySession, index: Index): SessionVerdict {
     const { clientId, seriesId, respondedTo } = entry;
     if (seriesId === SERIES_REGISTER) return this.#register(clientId, index);
@@ -149,8 +158,8 @@ export class SessionTable implements SessionAges {
   }
 
   /**
-   * Stores a copy of the result of an entry for which `begin` returned "apply". Undefined: the machine had applied the
-   * entry before it was opened, so its result is unknown.
+   * Stores a copy of the result of an entry for which `begin` returned "apply". `result` is undefined if the state
+   * machine already contained the entry when it was opened, so that the result is unknown.
    */
   record(entry: EntrySession, result: Result | undefined): void {
     const session = this.#sessions.get(entry.clientId);
@@ -272,7 +281,7 @@ function refused(code: SessionRefusal): SessionVerdict {
   return { kind: "refused", code };
 }
 
-/** Copies the data: the machine may reuse its buffer, and callers may write into theirs. */
+/** Copies the data: the state machine may reuse its buffer, and callers may write into theirs. */
 function copyOf({ value, data }: Result): Result {
   return data === undefined ? { value } : { value, data: copyBytes(data) };
 }

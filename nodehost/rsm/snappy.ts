@@ -14,7 +14,7 @@ export function isCompression(value: unknown): value is Compression {
   return value === "none" || value === "snappy";
 }
 
-/** The result has a buffer of its own. */
+/** Compresses bytes with Snappy into a new buffer. */
 export function compress(bytes: Uint8Array): Uint8Array {
   return compressSync(bytes);
 }
@@ -37,7 +37,7 @@ export function plainEntriesOf(block: EntryBlock): Generator<Entry> {
   return entriesOf(expandBlock(block, uncompress));
 }
 
-/** As `plainEntriesOf`, as a cursor. */
+/** Like `plainEntriesOf`, but returns a cursor. */
 export function plainCursor(block: EntryBlock): EntryCursor {
   return new EntryCursor(expandBlock(block, uncompress));
 }

@@ -35,7 +35,7 @@ export class SnapshotFile {
     return this.#sizeBytes;
   }
 
-  /** The buffer may be reused when the promise resolves. */
+  /** Appends bytes to the file. The caller may reuse the buffer when the promise resolves. */
   async append(bytes: Uint8Array): Promise<void> {
     this.#check();
     if (bytes.length === 0) return;

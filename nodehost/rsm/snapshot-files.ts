@@ -1,5 +1,5 @@
 /**
- * External files of a snapshot: state that a memory machine keeps in files of its own. They are copied into the
+ * External files of a snapshot: files in which an in-memory state machine keeps some state. They are copied into the
  * snapshot's directory as `external-<id, 16 hexadecimal digits>`. The last block of the snapshot file lists them with
  * length, checksum and metadata. In a transfer they follow the snapshot file in one stream, in the order of that list.
  *
@@ -40,7 +40,10 @@ export function externalFileName(fileId: number): string {
   return `external-${fileId.toString(16).padStart(16, "0")}`;
 }
 
-/** Returns the sealed block and its crc. `files` must be in ascending order of id and not empty. */
+/**
+ * Encodes the block that lists the external files, and returns it with its crc. `files` must be in ascending order of
+ * id and not empty.
+ */
 export function encodeFilesBlock(
   files: readonly ExternalFile[],
   ordinal: number,
@@ -122,7 +125,7 @@ export async function checkExternalFiles(
   }
 }
 
-/** Copies the files that a machine adds into the directory of the snapshot that is being saved. */
+/** Copies the files that a state machine adds into the directory of the snapshot that is being saved. */
 export class FileCollector implements SnapshotFiles {
   readonly #files: Files;
   readonly #directory: string;
@@ -158,7 +161,7 @@ export class FileCollector implements SnapshotFiles {
     this.#found.set(fileId, { fileId, sizeBytes: copy.sizeBytes, crc, metadata: ownMetadata });
   }
 
-  /** The added files in ascending order of id. Call it after the machine has saved. */
+  /** The added files in ascending order of id. Call it after the state machine has saved. */
   list(): ExternalFile[] {
     const files: ExternalFile[] = [];
     for (const [fileId, file] of this.#found) {

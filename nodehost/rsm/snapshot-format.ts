@@ -12,13 +12,15 @@
  *   trailer  u32 crc of all after it   u32 0   u32 block count   u64 payload bytes   u32 crc of the block crcs, chained
  *            8 "DLSNPEND", and nothing after it
  *
- * Flags: 1 = no payload, because the on-disk machine has the state; from version 4: 2 = of an on-disk machine; 4 = each
- * payload begins with u8 form (0 plain, 1 snappy), and the trailer counts its plain size; 8 = external files.
+ * Flags: 1 = no payload, because the on-disk state machine has the state; from version 4: 2 = of an on-disk state
+ * machine; 4 = each payload begins with u8 form (0 plain, 1 snappy), and the trailer counts its plain size; 8 =
+ * external files.
  *
  * The writer uses the lowest version that can express the content, so that older readers refuse only files that they
- * would misread: 1 without sessions, 2 with sessions, 3 for an on-disk machine, 4 for compression or external files.
- * For a memory machine the header of version 4 is as long as that of version 1 or 2, because it replaces that one in
- * place when the machine has added files. Ordinals and the chained checksum detect moved, missing and repeated blocks.
+ * would misread: 1 without sessions, 2 with sessions, 3 for an on-disk state machine, 4 for compression or external
+ * files. For an in-memory state machine, the header of version 4 is as long as the header of version 1 or 2, because it
+ * overwrites that header when the state machine has added files. Ordinals and the chained checksum detect moved,
+ * missing and repeated blocks.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -37,10 +39,10 @@ const FLAG_SHRUNK = 1;
 const FLAG_ON_DISK = 2;
 const FLAG_COMPRESSED = 4;
 const FLAG_FILES = 8;
-/** Forms of a payload in a file with FLAG_COMPRESSED. */
+/** Values of the first byte of each payload in a file with FLAG_COMPRESSED. */
 export const PAYLOAD_PLAIN = 0;
 export const PAYLOAD_SNAPPY = 1;
-/** Added to the length of the block of external files. */
+/** Added to a block's length field to mark it as the block that lists the external files. */
 export const FILES_BLOCK_MARK = 0x8000_0000;
 export const SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX = 256 * 1024;
 export const SNAPSHOT_BLOCK_HEADER_BYTES = 12;
@@ -48,26 +50,26 @@ export const SNAPSHOT_TRAILER_BYTES = 32;
 /** Size of magic, version and header length, which tell how much more to read. */
 export const SNAPSHOT_PREFIX_BYTES = 16;
 const SNAPSHOT_HEADER_BYTES_MAX = 16 * 1024 * 1024;
-/** Exceeds the encoded size of the largest session table that shared/limits.ts allows. */
+/** Maximum size of the encoded sessions in a snapshot. It exceeds the largest table that shared/limits.ts allows. */
 export const SNAPSHOT_SESSIONS_BYTES_MAX = 16 * 1024 * 1024;
 
 const MAGIC = new TextEncoder().encode("DLSNAPSH");
 const END_MAGIC = new TextEncoder().encode("DLSNPEND");
 
-/** Additional content of the snapshot of an on-disk machine. */
+/** Additional content of the snapshot of an on-disk state machine. */
 export interface DiskSnapshot {
   /**
-   * Last entry that the machine received. Below the snapshot's index if entries without a command follow, such as
-   * no-ops.
+   * Index of the last entry that the state machine received. It is below the snapshot's index if entries without a
+   * command follow, such as no-ops.
    */
   readonly machineIndex: Index;
-  /** The file has no payload: the machine durably contains at least `machineIndex`. */
+  /** True if the file has no payload, because the state machine durably contains all entries up to `machineIndex`. */
   readonly shrunk: boolean;
 }
 
 /** The header of a snapshot file. */
 export interface SnapshotHeader extends Omit<SnapshotMeta, "sizeBytes" | "directory"> {
-  /** Undefined for other kinds of machine. */
+  /** Undefined for other kinds of state machine. */
   readonly disk?: DiskSnapshot | undefined;
   /** Default "none". */
   readonly compression?: Compression | undefined;
@@ -90,7 +92,7 @@ function snapshotVersionOf(header: SnapshotHeader, sessionBytes: number): number
   return sessionBytes === 0 ? VERSION_WITHOUT_SESSIONS : VERSION_WITH_SESSIONS;
 }
 
-/** `sessions` is the session area that will follow; it may be empty. */
+/** Encodes the header of a snapshot file. `sessions` is the encoded session table that will follow; it may be empty. */
 export function encodeSnapshotHeader(header: SnapshotHeader, sessions: Uint8Array, crc32: Crc32): Uint8Array {
   const { disk } = header;
   const version = snapshotVersionOf(header, sessions.length);
@@ -117,7 +119,8 @@ function hasSessionsCrc(version: number, sessionBytes: number): boolean {
 }
 
 /**
- * Header length, from the first SNAPSHOT_PREFIX_BYTES. MalformedError; DL_ERR_VERSION if the format is newer than this.
+ * Reads the header's length from the first SNAPSHOT_PREFIX_BYTES of a file. Throws MalformedError, or DL_ERR_VERSION if
+ * the file's format is newer than this release supports.
  */
 export function snapshotHeaderLength(prefix: Uint8Array): number {
   const r = new ByteReader(prefix);
@@ -171,7 +174,7 @@ export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): SnapshotH
 
 function checkedFlags(version: number, flags: number): number {
   const max = version === VERSION_WITH_FLAGS ? 15 : version === VERSION_ON_DISK ? FLAG_SHRUNK : 0;
-  // FLAG_SHRUNK requires FLAG_ON_DISK: only an on-disk machine keeps its state outside the snapshot file.
+  // FLAG_SHRUNK requires FLAG_ON_DISK: only an on-disk state machine keeps its state outside the snapshot file.
   const isOdd = version === VERSION_WITH_FLAGS && (flags & FLAG_SHRUNK) !== 0 && (flags & FLAG_ON_DISK) === 0;
   if (flags > max || isOdd) throw new MalformedError(`snapshot header has invalid flags ${flags}`);
   return flags;

@@ -201,7 +201,7 @@ export class SnapshotParser {
     this.#next("done", 0);
   }
 
-  /** Continues the current part as a longer one: its first bytes contain its length. */
+  /** Enlarges the buffer of the current part to `length`, once its first bytes have revealed how long the part is. */
   #grow(state: State, length: number): void {
     const part = new Uint8Array(Math.max(length, this.#have));
     part.set(this.#part.subarray(0, this.#have));

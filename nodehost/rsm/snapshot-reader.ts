@@ -19,7 +19,7 @@ export interface SnapshotChange {
   readonly payload: (original: Chunks) => Chunks;
 }
 
-/** Each instance is read once. Errors are DL_ERR_MALFORMED with the name of the file, and DL_ERR_VERSION. */
+/** Reads one snapshot stream, once. Its methods throw DL_ERR_MALFORMED with the name of the file, or DL_ERR_VERSION. */
 export class SnapshotReader {
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #parser: SnapshotParser;
@@ -64,7 +64,10 @@ export class SnapshotReader {
     }
   }
 
-  /** `output` may use the bytes only until its promise settles. */
+  /**
+   * Writes the snapshot to `output` with a changed header and payload. `output` may use the bytes that it gets only
+   * until its promise settles.
+   */
   async copyTo(output: (bytes: Uint8Array) => Promise<void>, change: SnapshotChange): Promise<void> {
     try {
       const writer = new SnapshotWriter(this.#crc32, output);

@@ -1,6 +1,6 @@
 /**
- * A snapshot that is read while the machine writes it, without a file and with one block of memory. Each write of the
- * machine resolves when the reader requests the next chunk: that is the backpressure.
+ * A snapshot that is read while the state machine writes it. It needs no file, and memory for only one block. Each
+ * write of the state machine resolves when the reader requests the next chunk, which provides backpressure.
  *
  * Invariants: the prepared state is always passed to `saveSnapshot`, if necessary with a sink that fails, because only
  * that call releases it; `close` resolves only afterwards. A reader gets the whole file or an error, never an early
@@ -16,7 +16,10 @@ import type { Machine, SnapshotStream } from "./types.js";
 
 export type Streamed = Pick<OnDiskStateMachine, "prepareSnapshot" | "saveSnapshot">;
 
-/** Throws DL_ERR_INVALID_OPERATION for a machine that cannot keep an old state while it is updated. */
+/**
+ * Returns the state machine's methods for streaming a snapshot. Throws DL_ERR_INVALID_OPERATION for the kind "memory",
+ * which cannot keep an old state while it is updated.
+ */
 export function streamedOf({ kind, machine }: Machine, paced: (sink: SnapshotSink) => SnapshotSink): Streamed {
   if (kind === "memory") throw new OpError("DL_ERR_INVALID_OPERATION", "machines of kind memory are not streamed");
   const addFile = () => Promise.reject(new OpError("DL_ERR_INVALID_OPERATION", "a streamed snapshot has no files"));
@@ -55,7 +58,7 @@ export class MachineStream implements SnapshotStream {
   readonly chunks: AsyncIterable<Uint8Array>;
   readonly #source: StreamSource;
   readonly #cancel = new AbortController();
-  /** Resolves when the machine has released the prepared state, after `chunks` was read to its end or closed. */
+  /** Resolves when the state machine has released the prepared state, after `chunks` was read to its end or closed. */
   readonly closed: Promise<void>;
   #resolveClosed: () => void = () => {};
   #saving: Promise<void> | undefined;
@@ -105,7 +108,7 @@ export class MachineStream implements SnapshotStream {
     });
   }
 
-  /** Never rejects: the reader gets the error. */
+  /** Runs the state machine's `saveSnapshot` into this stream. Never rejects: the reader gets the error. */
   async #save(): Promise<void> {
     const { crc32, header, sessions, machine, prepared } = this.#source;
     const writer = new SnapshotWriter(crc32, (bytes) => this.#write(bytes));

@@ -37,7 +37,7 @@ export class SnapshotWriter implements SnapshotSink {
     this.#output = output;
   }
 
-  /** First call. `sessions` is the session area; empty if there are no sessions. */
+  /** Writes the header and the encoded session table, which is empty if there are no sessions. Must be called first. */
   async begin(header: SnapshotHeader, sessions: Uint8Array = new Uint8Array(0)): Promise<void> {
     this.#header = header;
     this.#sessions = sessions;
@@ -71,8 +71,8 @@ export class SnapshotWriter implements SnapshotSink {
   }
 
   /**
-   * Last call. With external `files` it returns a new header that must replace the first one, because only now their
-   * existence is known.
+   * Writes the last block and the trailer. Must be called last. If there are external `files`, it returns a new header
+   * that must overwrite the first header, which was written before their existence was known.
    */
   async finish(files: readonly ExternalFile[] = []): Promise<Uint8Array | undefined> {
     if (this.#busy || this.#failed) throw new Error("snapshot sink: a write was not awaited or failed");

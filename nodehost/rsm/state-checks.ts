@@ -1,7 +1,7 @@
 /**
- * State hashes at marks in the log, for comparing replicas at the same index while writes go on. A mark is a no-op
- * entry with a command of one byte; every replica hashes its machine when it applies the mark. Versions that do not
- * know marks treat them as plain no-ops.
+ * Stores state hashes, so that replicas can be compared at the same log index while writes continue. `markState`
+ * appends a "mark": a no-op entry with a command of one byte. Every replica hashes its state machine when it applies
+ * the mark. Versions that do not know marks treat them as plain no-ops.
  *
  * Invariant: a stored hash belongs to the state exactly at its mark.
  */
@@ -10,16 +10,17 @@ import { LazyMap } from "../../shared/lazy-map.js";
 import { type Entry, EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 
-/** Command of a mark entry. */
+/** The command of the no-op entry that `markState` appends. */
 export const STATE_MARK: Uint8Array = Uint8Array.of(1);
 
-/** Number of marks whose hashes are kept. */
+/** Number of recent `markState` entries whose hashes are kept. */
 const KEPT_MAX = 4;
 const ERROR_LENGTH_MAX = 400;
 
 /**
- * The state of a replica at a mark. `pending`: the mark is not applied yet. `passed`: there is no hash, because a
- * snapshot skipped the index, the entry is not a mark, or its hash was dropped. `unhashed`: the machine has no hash.
+ * The state hash of a replica at the entry that `markState` has appended. `pending`: the entry is not applied yet.
+ * `passed`: there is no hash, because a snapshot skipped the index, the entry is not from `markState`, or its hash was
+ * dropped. `unhashed`: the state machine has no hash.
  */
 export type StateAt = {
   readonly state: "pending" | "passed" | "unhashed" | "hashed";
@@ -35,7 +36,7 @@ export function isStateMark({ type, cmd }: Pick<Entry, "type" | "cmd">): boolean
 export class StateChecks {
   readonly #hashes = new LazyMap<Index, StateAt>();
 
-  /** `hash` is undefined if the machine has none. */
+  /** `hash` is undefined if the state machine has none. */
   note(index: Index, hash: string | undefined): void {
     this.#keep(index, hash === undefined ? { state: "unhashed", hash: "" } : { state: "hashed", hash });
   }

@@ -4,9 +4,9 @@
  * Contract for all kinds: `update` is deterministic: the same entries in the same order give the same results and state
  * on every replica. So it must not use the clock, randomness, or an iteration order that depends on I/O. `cmd` is a
  * view that is valid during the call only. An error thrown by `update` fences this replica, except a full disk of an
- * on-disk machine; refuse bad commands with a result instead. `lookup` never changes state. An on-disk machine that
- * finds its data damaged throws an OpError with the code DL_ERR_LOGDB_CORRUPT: its replica then only votes, until it is
- * replaced.
+ * on-disk state machine; refuse bad commands with a result instead. `lookup` never changes state. An on-disk state
+ * machine that finds its data damaged throws an OpError with the code DL_ERR_LOGDB_CORRUPT: its replica then only
+ * votes, until it is replaced.
  */
 
 import type { Env, Logger } from "../../shared/env/env.js";
@@ -25,7 +25,7 @@ export interface Result {
 
 /** One committed command. */
 export interface SmEntry {
-  /** Its log index. It rises, with gaps. */
+  /** The command's index in the log. Indexes increase from one command to the next, but may have gaps. */
   readonly index: number;
   /** The proposed bytes. They are valid only during the call, so copy what you keep. */
   readonly cmd: Uint8Array;
@@ -43,7 +43,7 @@ export interface SnapshotSink {
 /** The bytes of a snapshot, in chunks of any size. */
 export type SnapshotSource = AsyncIterable<Uint8Array>;
 
-/** Adds files to the snapshot of a memory machine, for state that it keeps in files. */
+/** Adds files to the snapshot of an in-memory state machine, for state that it keeps in files. */
 export interface SnapshotFiles {
   /**
    * Copies the file at `path`, which must not change until the promise resolves. `fileId` is unique within a snapshot;
@@ -104,9 +104,14 @@ export interface StateMachine {
    * types of query and answer (through gRPC: bytes). Errors are thrown to the caller.
    */
   lookup(query: unknown): unknown;
-  /** Must yield to the event loop at least every 10 ms (await the sink, or a timer). */
+  /**
+   * Writes the whole state to `sink`. Must yield to the event loop at least every 10 ms (await the sink, or a timer).
+   */
   saveSnapshot(sink: SnapshotSink, signal: AbortSignal, files: SnapshotFiles): Promise<void>;
-  /** `files` are the files added when the snapshot was saved, in ascending order of id, with verified checksums. */
+  /**
+   * Replaces the whole state by the snapshot's. `files` are the files added when the snapshot was saved, in ascending
+   * order of id, with verified checksums.
+   */
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void>;
   /** Last call, once: releases all resources. */
   close(): void | Promise<void>;
@@ -117,14 +122,14 @@ export interface StateMachine {
    */
   getHash?(): string | Promise<string>;
   /**
-   * Only for machines that run outside of the host's thread: resolves when the machine is lost without being the cause,
-   * for example because another machine ended their thread. Its replica is then restarted with a new machine, from
-   * snapshot and log.
+   * Only for state machines that run outside of the host's thread. Resolves when the state machine is lost through no
+   * fault of its own, for example because another state machine crashed their shared thread. Its replica is then
+   * restarted with a new state machine, from snapshot and log.
    */
   readonly lost?: Promise<void>;
 }
 
-/** A machine in memory that saves snapshots while updates continue. */
+/** A state machine in memory that saves snapshots while updates continue. */
 export interface ConcurrentStateMachine {
   /** Returns one result per entry, in order. */
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
@@ -137,7 +142,8 @@ export interface ConcurrentStateMachine {
   /** Replaces the whole state by the snapshot's. Nothing else runs meanwhile. */
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void>;
   /**
-   * The number of snapshot bytes that the machine restores in about a millisecond. Default: it gets whole blocks.
+   * The number of snapshot bytes that the state machine restores in about a millisecond. It gets the snapshot in pieces
+   * of this size. Default: it gets whole blocks.
    * @internal
    */
   readonly pieceBytes?: number;
@@ -152,16 +158,16 @@ export interface ConcurrentStateMachine {
 }
 
 /**
- * A machine that keeps its own state on disk, together with the index of the last entry in that state. The contract is
- * that of Dragonboat's IOnDiskStateMachine, with client sessions. Entries that the machine already contains are never
- * given to it again, so the log needs no full snapshots: a full one is made only for a replica that lacks entries, or
- * for an export.
+ * A state machine that keeps its own state on disk, together with the index of the last entry in that state. The
+ * contract is that of Dragonboat's IOnDiskStateMachine, with client sessions. Entries that the state machine already
+ * contains are never given to it again, so the log needs no full snapshots: a full one is made only for a replica that
+ * lacks entries, or for an export.
  *
- * The machine guarantees:
+ * The state machine guarantees:
  * - The state and the index of its last entry become durable together, atomically. A crash may lose the updates since
- * the last `sync`, but only from the end, never one in the middle.
+ *   the last `sync`, but only from the end, never one in the middle.
  * - A crash during `recoverFromSnapshot` may leave any state, as long as the next `open` returns an index below that of
- * the snapshot (0, or the old index): the machine is then recovered again.
+ *   the snapshot (0, or the old index): the state machine is then recovered again.
  *
  * The host guarantees: at most one `update`, one `sync` and one `saveSnapshot` run at a time. `update` may run during
  * the other two. Nothing runs during `open`, `recoverFromSnapshot` and `close`, and no `lookup` before `open`.
@@ -171,7 +177,7 @@ export interface OnDiskStateMachine {
   open(signal: AbortSignal): Promise<number>;
   /**
    * Returns one result per entry, in order. May leave durability to `sync`. On a full disk it must fail with ENOSPC,
-   * EDQUOT or DL_ERR_DISK_FULL: the machine is then closed, and a new one is opened until there is space.
+   * EDQUOT or DL_ERR_DISK_FULL: the state machine is then closed, and a new one is opened until there is space.
    */
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
   /** As in StateMachine. May run during `update`, `sync` and `saveSnapshot`. */
@@ -194,15 +200,15 @@ export interface OnDiskStateMachine {
   readonly pieceBytes?: number;
   /** @internal */
   readonly partialUpdate?: PartialUpdate;
-  /** Called before `open`, for Drumline's own machines. @internal */
+  /** Passes the host's environment to a built-in state machine. Called before `open`. @internal */
   useHostEnv?(env: DiskHostEnv): void;
   /** True while reads are likely to wait for the disk. Only then does the host ask for prefetches. @internal */
   readonly isPageCacheCold?: boolean;
-  /** Reads on other threads what `update` will need. Undefined if there is nothing to wait for. @internal */
+  /** Loads the data that `update` will need, on other threads. Undefined if there is nothing to wait for. @internal */
   prefetchEntries?(entries: readonly SmEntry[]): Promise<unknown> | undefined;
-  /** The same for `lookup`. Never rejects. @internal */
+  /** Like `prefetchEntries`, for the data that `lookup` will need. Never rejects. @internal */
   prefetchQuery?(query: unknown): Promise<unknown> | undefined;
-  /** True from a start after a crash, until its `CHECK_DATA` has passed. @internal */
+  /** True if the state machine was opened after a crash, and its `CHECK_DATA` method has not passed yet. @internal */
   readonly awaitsDataCheck?: boolean;
   /**
    * Called after `open` on a state machine that has other ways of reading than `lookup`. If such a read finds damaged
@@ -217,11 +223,14 @@ export interface OnDiskStateMachine {
  * @internal
  */
 export interface PartialUpdate {
-  /** The original `update` or `updateBatch`. If the state machine has another one, the host calls that instead of `apply`. */
+  /**
+   * The original `update` or `updateBatch` method. If the application has replaced that method, the host calls the
+   * replacement instead of `apply`.
+   */
   readonly replaces: unknown;
   /**
    * Applies at least the first entry, and returns one result per applied entry. The host passes the rest again.
-   * `isOverBudget` returns true once the replica has used up its time for this turn.
+   * `isOverBudget` returns true once the replica has used up its time budget for applying entries.
    */
   readonly apply: (
     entries: readonly SmEntry[],
@@ -229,29 +238,32 @@ export interface PartialUpdate {
   ) => readonly Result[] | Promise<readonly Result[]>;
 }
 
-/** What a host gives Drumline's own machines on disk. Such a host also checks their data after a crash. @internal */
+/**
+ * The environment that a host gives to built-in on-disk state machines. A host that provides it also checks their data
+ * after a crash. @internal
+ */
 export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
   readonly changes?: ChangeBudget;
   readonly shared?: SharedByStores;
 }
 
-/** The disk space of an on-disk machine. */
+/** The disk space of an on-disk state machine. */
 export interface MachinePlace {
-  /** The machine's own directory. It exists, and is removed with the replica's data. */
+  /** The state machine's own directory. It exists, and is removed with the replica's data. */
   readonly dataDir: string;
 }
 
 /**
- * Creates the empty machine of one replica. Called once per start, before anything is read. May return a promise, as
- * `workerMachine` does. Errors are thrown to the caller that starts the replica.
+ * Creates the empty state machine of one replica. Called once per start, before anything is read. May return a promise,
+ * as `workerMachine` does. Errors are thrown to the caller that starts the replica.
  */
 export type StateMachineFactory = (shardId: number, replicaId: number) => StateMachine | Promise<StateMachine>;
-/** As StateMachineFactory, for a machine that saves snapshots during updates. */
+/** As StateMachineFactory, for a state machine that saves snapshots during updates. */
 export type ConcurrentStateMachineFactory = (
   shardId: number,
   replicaId: number,
 ) => ConcurrentStateMachine | Promise<ConcurrentStateMachine>;
-/** As StateMachineFactory, for a machine that keeps its state in `place`. Read that state in `open`, not here. */
+/** As StateMachineFactory, for a state machine that keeps its state in `place`. Read that state in `open`, not here. */
 export type OnDiskStateMachineFactory = (
   shardId: number,
   replicaId: number,
@@ -266,7 +278,7 @@ export interface LeaderCallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** What one run of an app's `whileLeader` gets. */
+/** The argument of one call ("run") of an app's `whileLeader`. */
 export interface LeaderContext {
   readonly shardId: number;
   /** The Raft term of this leadership. A later leader has a higher term, so use it to fence side effects. */
@@ -285,9 +297,9 @@ export interface LeaderContext {
 }
 
 /**
- * Work that only the leader of a shard does. It is called when a replica has become the leader and has applied all
- * earlier entries. If it returns, it is not called again in that term. If it throws, the error is logged, and it is
- * called again after a backoff. The run of a former leader may overlap with it for a moment.
+ * A function for tasks that only the leader of a shard performs. It is called when a replica has become the leader and
+ * has applied all earlier entries. If it returns, it is not called again in that term. If it throws, the error is
+ * logged, and it is called again after a backoff. It may briefly overlap with the call on a former leader.
  */
 export type WhileLeader = (context: LeaderContext) => unknown;
 

@@ -23,8 +23,8 @@ import type { SnapshotFileInfo } from "./state-machine.js";
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";
 /**
- * Each read takes a turn of the event loop, so small reads would make a restore on a busy host slower than its time
- * slices allow.
+ * Size of each read when a snapshot is restored. Each read takes an event loop iteration, so on a busy host small reads
+ * would keep a restore from using the CPU time that it is granted.
  */
 const LOAD_BYTES = 1024 * 1024;
 
@@ -173,8 +173,9 @@ export class StoredSnapshot {
 }
 
 /**
- * Checks that a snapshot has the expected shard, index and term. The replica that wrote it does not matter,
- * nor does the membership in the file: the recorded one counts, and a forced membership change keeps the files.
+ * Checks that a snapshot has the expected shard, index and term. The replica that wrote it does not matter. Neither
+ * does the membership in the file: the membership in the log's record is the valid one, and a forced membership change
+ * does not rewrite the files.
  */
 export function mustMatch(
   found: SnapshotHeader,

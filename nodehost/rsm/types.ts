@@ -1,8 +1,8 @@
 /**
  * Interfaces of the state machine manager of one replica (implemented by `Rsm`) and of the snapshot store.
  *
- * The manager owns the machine, the applied membership, and the order of apply, save and restore. It knows nothing of
- * Raft, logs or networks; storage comes through `SnapshotStore`.
+ * The manager owns the state machine, the applied membership, and the order of apply, save and restore. It knows
+ * nothing of Raft, logs or networks; storage comes through `SnapshotStore`.
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -50,11 +50,11 @@ export interface RsmSink {
     key: RequestKey,
     refusal: string | undefined,
   ): void;
-  /** The machine's data was found damaged. Called once, and not only during `run`. */
+  /** Called once when the state machine's data is found damaged. It may also be called outside of `run`. */
   onDamaged?(): void;
   /**
-   * A method of the machine has thrown. Only this call has the stack: the text of a MachineFailure must be equal on all
-   * replicas. Also called outside of `run`, and before the replica has started.
+   * Called when a method of the state machine has thrown. Only this call gets the error's stack, because the message of
+   * a MachineFailure must be equal on all replicas. Also called outside of `run`, and before the replica has started.
    */
   onMachineError?(method: string, error: unknown): void;
 }
@@ -71,29 +71,37 @@ export interface RsmOptions {
   readonly store: SnapshotStore;
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
-  /** Gives snapshots and hashes their share of the event loop. Without it they only wait for the disk. */
+  /**
+   * The scheduler that gives snapshots and hashing their share of the event loop. Without it, they wait only for the
+   * disk.
+   */
   readonly slicer?: Slicer | undefined;
   /** Slows down the reading of a snapshot in `restore`. */
   readonly pace?: { paced(chunks: SnapshotSource): SnapshotSource } | undefined;
   /** Resolves after `forMs`. Used to retry a restore that found the disk full; without it, a restore is tried once. */
   readonly wait?: (forMs: TimeMs) => Promise<void>;
   /**
-   * Called when `update` of an on-disk machine found the disk full. It gets no more entries: start the replica again.
+   * Called when `update` of an on-disk state machine has found the disk full. The state machine gets no more entries,
+   * so the replica must be restarted.
    */
   readonly noRoom?: (() => void) | undefined;
   /** Compression of the snapshots that this replica writes. Default "none". */
   readonly snapshotCompression?: Compression;
   /**
-   * Default: the limits in shared/limits.ts. Must be equal on all replicas, because the limits decide about evictions.
+   * Limits of the session table. They must be equal on all replicas, because they decide which sessions are evicted.
+   * Default: the limits in shared/limits.ts.
    */
   readonly sessionLimits?: Partial<SessionLimits>;
 }
 
-/** The machine threw, or an entry could not be read. The replica is fenced with this error and applies nothing more. */
+/**
+ * The state machine threw, or an entry could not be read. The replica is fenced with this error and applies nothing
+ * more.
+ */
 export class MachineFailure extends Error {
   override readonly name = "MachineFailure";
   readonly index: Index;
-  /** Hash of the message. If two replicas report the same one, the entry is at fault, not a host. */
+  /** Hash of the message. If two replicas report the same hash, the entry is at fault, not a host. */
   readonly errorHash: string;
 
   constructor(index: Index, message: string, errorHash: string) {
@@ -104,8 +112,8 @@ export class MachineFailure extends Error {
 }
 
 /**
- * Calls fail with this error if the machine's thread has ended (see `lost` of machines) or its disk is full. The
- * replica is then restarted.
+ * Calls fail with this error if the state machine's thread has exited (see `StateMachine.lost`) or its disk is full.
+ * The replica is then restarted.
  */
 export class MachineLost extends OpError {
   constructor() {
@@ -120,13 +128,15 @@ export interface FoundState {
   readonly last: Index;
 }
 
-/** A snapshot of an on-disk machine that is produced while it is sent. This host has no file of it. */
+/** A snapshot of an on-disk state machine that is produced while it is sent. This host has no file of it. */
 export interface SnapshotStream {
   /** `sizeBytes` is 0 and `directory` is empty, because a stream has neither. */
   readonly meta: SnapshotMeta;
   /** The bytes of a snapshot file, for one reader. A chunk is valid until the next one is requested. */
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** Must be called, whether or not `chunks` was read. Resolves when the machine has released the prepared state. */
+  /**
+   * Must be called, whether or not `chunks` was read. Resolves when the state machine has released the prepared state.
+   */
   close(): Promise<void>;
 }
 
@@ -134,24 +144,27 @@ export interface ReplicaStateMachine {
   /** Index and term of the last applied entry of any type. */
   readonly applied: Index;
   readonly appliedTerm: Term;
-  /** Last entry that an on-disk machine already contained when it was opened or recovered; 0 for other machines. */
+  /**
+   * Last entry that an on-disk state machine already contained when it was opened or recovered; 0 for other state
+   * machines.
+   */
   readonly held: Index;
   readonly membership: Membership;
   /** Number of entries that are enqueued but not applied. */
   readonly backlog: number;
-  /** True while nothing is applied because the machine found its disk full, in an update or in a restore. */
+  /** True while nothing is applied because the state machine found its disk full, in an update or in a restore. */
   readonly lacksRoom: boolean;
   /** The last entry of the update in flight; 0 if there is none. */
   readonly updatingTo?: Index;
-  /** True while a snapshot is saved, sent or restored; false while that still waits for the end of an update. */
+  /** True while a snapshot is saved, sent or restored. False while that job is still waiting for an update to end. */
   readonly isSnapshotting?: boolean;
   /**
-   * True if an update is in flight, and a new instance of the machine could safely start without waiting for it. That
-   * excludes on-disk machines, whose instances would share a directory, and machines in workers, which might share the
-   * blocked thread.
+   * True if an update is in flight, and a new instance of the state machine could safely start without waiting for it.
+   * That excludes on-disk state machines, whose instances would share a directory, and state machines in workers, which
+   * might share the blocked thread.
    */
   readonly isReplaceable?: boolean;
-  /** Set once the machine's data was found damaged. */
+  /** Set once the state machine's data was found damaged. */
   readonly damage?: Damage | undefined;
   /**
    * True if an update has found damaged data. Nothing is applied or read any more, unless a snapshot replaces the
@@ -160,56 +173,62 @@ export interface ReplicaStateMachine {
   readonly isHalted?: boolean;
   /** Records damage that a check has found. Absent on a witness. */
   noteDamage?(error: OpError): void;
-  /** Totals since the replica was started: size of the enqueued entries, and queries. */
+  /** Totals since the replica was started: the bytes of the enqueued entries, and the number of queries. */
   readonly enqueuedBytes: number;
   readonly queries: number;
   enqueue(blocks: readonly EntryBlock[]): void;
   /**
    * Applies enqueued entries for about `budgetMs`. Returns "idle" when all are applied, "more" when the budget is used
-   * up (call again soon), or a promise when the machine is busy with an update, a save or a restore (call again when it
-   * resolves). Throws MachineFailure, or rejects the promise with it.
+   * up (call again soon), or a promise when the state machine is busy with an update, a save or a restore (call again
+   * when it resolves). Throws MachineFailure, or rejects the promise with it.
    */
   run(budgetMs: number): "idle" | "more" | Promise<void>;
-  /** Queries the local state. Returns a promise if the machine does, or if a memory machine is being updated. */
+  /**
+   * Queries the local state. Returns a promise if the state machine does, or if an in-memory state machine is being
+   * updated.
+   */
   lookup(query: unknown): unknown;
-  /** The application's machine, only for checks of its class; a witness has none. Read its state with `lookup`. */
+  /**
+   * The application's state machine, only for checks of its class; a witness has none. Read its state with `lookup`.
+   */
   readonly machine?: object;
-  /** True for an on-disk machine. Its snapshot files contain no state; full snapshots are streamed. */
+  /** True for an on-disk state machine. Its snapshot files contain no state; full snapshots are streamed. */
   readonly onDisk: boolean;
   /**
-   * First call: opens the machine and restores the recorded snapshot, if there is one; `applied` is then its index.
-   * Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_LOGDB_CORRUPT or MachineFailure.
+   * First call: opens the state machine and restores the recorded snapshot, if there is one; `applied` is then its
+   * index. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_LOGDB_CORRUPT or MachineFailure.
    */
   start(found: FoundState, signal: AbortSignal): Promise<void>;
   /**
-   * Writes, syncs and renames a snapshot of the state at `applied`. For an on-disk machine it syncs the machine and
-   * writes only membership and sessions. DL_ERR_NO_SNAPSHOT if nothing was applied since the last snapshot, unless
-   * `again` is set to replace a damaged one.
+   * Writes, syncs and renames a snapshot of the state at `applied`. For an on-disk state machine it syncs the state
+   * machine and writes only membership and sessions. DL_ERR_NO_SNAPSHOT if nothing was applied since the last snapshot,
+   * unless `again` is set to replace a damaged one.
    */
   saveSnapshot(signal: AbortSignal, again?: boolean): Promise<SnapshotMeta>;
-  /** On-disk machines: makes everything applied before the call durable in the machine. Others: does nothing. */
+  /** Makes everything applied before the call durable in an on-disk state machine. Does nothing for other kinds. */
   sync(): Promise<void>;
   /**
-   * On-disk machines, and concurrent ones that add no files: streams the state at `applied`, while updates continue.
-   * DL_ERR_SYSTEM_BUSY while another stream is open. `isUrgent`: callers wait for the end of the stream.
+   * Streams a snapshot of the state at `applied`, while updates continue. Works for on-disk state machines, and for
+   * concurrent state machines that add no files. Rejects with DL_ERR_SYSTEM_BUSY while another stream is open. Set
+   * `isUrgent` if callers are waiting for the end of the stream.
    */
   streamSnapshot(signal: AbortSignal, isUrgent?: boolean): Promise<SnapshotStream>;
   /** Resolves when `lookup` of this query will not wait for the disk. Undefined if the data is probably cached. */
   prefetch?(query: unknown): Promise<unknown> | undefined;
-  /** True while the data of an on-disk machine waits for its check after a crash. */
+  /** True while the data of an on-disk state machine waits for its check after a crash. */
   readonly isUnchecked?: boolean;
   /**
    * Replaces the whole state by a stored snapshot; `applied` is then `meta.index`. Drops enqueued entries up to that
    * index. Retries while the disk is full, if `RsmOptions.wait` is given.
    */
   restore(meta: SnapshotMeta, signal: AbortSignal): Promise<void>;
-  /** State hash at `applied`. Undefined if the machine has none, is busy, or has not answered yet. */
+  /** State hash at `applied`. Undefined if the state machine has none, is busy, or has not answered yet. */
   hash(): string | undefined;
-  /** State hash at the mark with this index; see state-checks.ts. */
+  /** Returns the state hash at the `markState` entry with this index; see state-checks.ts. */
   stateAt(index: Index): StateAt;
   /** Hash of the client sessions at `applied`; undefined during an update or a restore. */
   sessionHash(): string | undefined;
-  /** Absent on a witness, which has no sessions. */
+  /** The ages of the client sessions, for their expiry. Absent on a witness, which has no sessions. */
   readonly sessionAges?: SessionAges;
   close(): Promise<void>;
 }
@@ -231,11 +250,16 @@ export interface SnapshotStore {
    * area, if there is one. DL_ERR_LOGDB_CORRUPT names file and offset.
    */
   load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
-  /** Reads the header fields of an on-disk machine; undefined for other kinds. Rejects with DL_ERR_LOGDB_CORRUPT. */
+  /**
+   * Reads the header fields that only snapshots of on-disk state machines have; undefined for other kinds. Rejects with
+   * DL_ERR_LOGDB_CORRUPT.
+   */
   describe(meta: SnapshotMeta): Promise<DiskSnapshot | undefined>;
   /** External files of a stored snapshot in ascending order of id, checked. DL_ERR_LOGDB_CORRUPT names the file. */
   files(meta: SnapshotMeta): Promise<readonly SnapshotFileInfo[]>;
-  /** Atomically removes the payload of a snapshot whose state the machine holds durably; header and sessions stay. */
+  /**
+   * Atomically removes the payload of a snapshot whose state the state machine holds durably; header and sessions stay.
+   */
   shrink(meta: SnapshotMeta): Promise<void>;
   /**
    * Reads a snapshot in chunks to send it: its file, then its external files, checked on the way. Skips the first
@@ -246,9 +270,9 @@ export interface SnapshotStore {
   /**
    * Writes a received snapshot into a temporary directory, checks every block against the header, then syncs and
    * renames the directory. Returns the meta as stored here, with its own directory name and size. `meta.sizeBytes` is 0
-   * for a stream of unknown size. DL_ERR_MALFORMED if the snapshot does not fit the kind of machine of `replica`. If
-   * the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A later call with the
-   * same file of the same sender calls `resumeAt` with the offset at which the sender must continue.
+   * for a stream of unknown size. DL_ERR_MALFORMED if the snapshot does not fit the kind of state machine of `replica`.
+   * If the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A later call with
+   * the same file of the same sender calls `resumeAt` with the offset at which the sender must continue.
    */
   receive(
     replica: { readonly replicaId: ReplicaId; readonly onDisk: boolean },
