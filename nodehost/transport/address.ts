@@ -3,7 +3,7 @@
 import { OpError } from "../../shared/errors.js";
 import { type HostPort, parseHostPort } from "../../shared/input/host-port.js";
 
-/** Throws DL_ERR_INVALID_ADDRESS. Port 0 is allowed and means any free port. */
+/** Parses `host:port`. Throws DL_ERR_INVALID_ADDRESS. Port 0 is allowed and means any free port. */
 export function parseAddress(text: string): HostPort {
   const address = parseHostPort(text);
   if (address === undefined)

@@ -44,12 +44,15 @@ export interface ConnectionOwner {
 }
 
 export interface ConnectionOptions {
-  /** True if the socket connects to a name, and not to an IP address. */
+  /** True if the socket connects to a host name, which needs a DNS lookup, and not to an IP address. */
   readonly needsLookup?: boolean;
   readonly core: TransportCore;
   readonly socket: Socket;
   readonly owner: ConnectionOwner;
-  /** Set by the side that connects. The accepting side learns it from the hello. */
+  /**
+   * Whether the connection carries messages or a snapshot. Set only by the side that connects; the accepting side
+   * learns it from the hello.
+   */
   readonly lane?: Lane;
   /** Set if the peer must be refused. It gets this error after its hello. */
   readonly refusal?: OpError | undefined;
@@ -252,8 +255,8 @@ export class Connection implements FrameSink, Closable {
     this.#state = "open";
     this.#deadline.cancel();
     this.#reader.setMaxBytes(core.limits.frameBytesMax);
-    // Only the message lane can share the join buffer: messages are copied out of their frame immediately, whereas
-    // snapshot chunks remain views into it.
+    // Only a connection for messages may use the shared buffer for joining split frames. Messages are copied out of
+    // their frame immediately, whereas snapshot chunks remain views into it.
     if (this.#lane === Lane.Messages) this.#reader.joinIn(core.joinBuffer);
     core.counters.connections += 1;
     this.#counted = true;
@@ -283,7 +286,10 @@ export class Connection implements FrameSink, Closable {
   }
 }
 
-/** A resolver whose upstream server is unreachable fails only after the connect timeout. This is the error that it would give. */
+/**
+ * Returns the error for a DNS lookup that outlasts the connect timeout. A resolver whose upstream server is unreachable
+ * would fail with the same cause, but only later.
+ */
 function lookupTimeout(): OpError {
   const cause = Object.assign(new Error("getaddrinfo timed out"), { code: "EAI_AGAIN", syscall: "getaddrinfo" });
   return new OpError("DL_ERR_UNREACHABLE", "the name was not resolved in time", { cause });

@@ -101,7 +101,10 @@ export class TransportCore {
     return this.#handler;
   }
 
-  /** Call it before `listening`. No hello or message can be sent until `listening` has set the address. */
+  /**
+   * Sets the handler. Call it before `listening`. No hello or message can be sent until `listening` has set the
+   * address.
+   */
   setHandler(handler: TransportHandler | undefined): void {
     this.#handler = handler;
   }
@@ -188,7 +191,7 @@ export class TransportCore {
   close(): void {
     this.#closed = true;
     this.tlsPeers?.close();
-    // In reverse order: if the raw socket below a TLS socket ends first, the TLS socket never closes.
+    // Close in reverse order: if the raw socket below a TLS socket ends first, the TLS socket never closes.
     for (const item of [...this.#live].reverse()) item.abandon();
     this.#live.clear();
     this.counters.connections = 0;

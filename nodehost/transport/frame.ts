@@ -17,11 +17,17 @@ export const FRAME_HEADER_BYTES = 20;
  */
 export const WIRE_VERSION_MIN = 2;
 export const WIRE_VERSION_MAX = 4;
-/** The same in all wire versions so far. The bodies of Hello, Accept and Refuse never change. */
+/**
+ * The version byte in a frame header, the same in all wire versions so far. The bodies of Hello, Accept and Refuse
+ * never change.
+ */
 const FRAME_VERSION = 1;
-/** A shorter incomplete frame is copied, so that it does not keep a whole socket chunk in memory. */
+/** An incomplete frame below this size is copied, so that it does not keep a whole socket chunk in memory. */
 const TAIL_COPY_BYTES = 8192;
-/** Size of the reused buffer. A sender starts a new frame once the current one exceeds 1 MiB. */
+/**
+ * Size of the buffer in which split frames are joined. A sender starts a new frame once the current frame exceeds 1
+ * MiB.
+ */
 const JOIN_BYTES = 2 * 1024 * 1024;
 
 export const FrameKind = {
@@ -82,7 +88,7 @@ export interface FrameSink {
 export class JoinBuffer {
   #bytes: Uint8Array | undefined;
 
-  /** The result is valid until the next call. */
+  /** Returns a buffer of `length` bytes, which is valid until the next call. */
   take(length: number): Uint8Array {
     if (length > JOIN_BYTES) return new Uint8Array(length);
     this.#bytes ??= new Uint8Array(JOIN_BYTES);

@@ -47,7 +47,7 @@ export interface HelloWithBuild extends Hello {
 export interface HelloClock {
   /** The sender's time when it wrote the hello, in milliseconds since 1970. */
   readonly timeMs: number;
-  /** Hosts with the same name here share a clock. */
+  /** Name of the sender's machine. Hosts with the same name share a clock. */
   readonly machine: string;
 }
 
@@ -97,12 +97,12 @@ export function checkCompatible(local: Hello, peer: Hello): void {
 }
 
 /**
- * Throws DL_ERR_VERSION if the peer's release is outside the compatibility window (PEER_LEVEL_MIN). If this host
- * requires a level within the window, nodehost/peers/peer-rules.ts refuses such a peer instead, with an error that
- * names a shorter upgrade path.
+ * Throws DL_ERR_VERSION if the peer's release is too old for this release, which means that its feature level is below
+ * PEER_LEVEL_MIN. If this host itself requires at least that level, nodehost/peers/peer-rules.ts refuses such a peer
+ * instead, with an error that names a shorter upgrade path.
  *
- * The window is not announced as the required level, because an older master exits when a peer requires a level that it
- * does not know: one new master would stop all others. The check is made here, and not in a wrapper around the
+ * PEER_LEVEL_MIN is not announced as the required level, because an older master exits when a peer requires a level
+ * that it does not know: one new master would stop all others. The check is made here, and not in a wrapper around the
  * transport, because a custom transport may not pass the peer's build on.
  */
 export function checkWindow({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {

@@ -1,6 +1,6 @@
 /**
- * An accepted connection. Its hello decides whether it receives messages of a peer or one snapshot. On the message lane
- * this host sends nothing but acknowledgements.
+ * An accepted connection. The peer's hello decides whether it carries Raft messages or one snapshot. On a connection
+ * for messages, this host sends nothing but acknowledgements.
  */
 import type { Socket } from "node:net";
 import { ByteReader, MalformedError } from "../../shared/codec/bytes.js";
@@ -17,7 +17,7 @@ import { SnapshotReceiver } from "./snapshot-receiver.js";
 /** The part of the transport that an accepted connection needs. */
 export interface InboundHost {
   readonly core: TransportCore;
-  /** Returns false if the maximum number of snapshots is being received. */
+  /** Reserves capacity for one incoming snapshot. Returns false if the maximum number is already being received. */
   takeSnapshotSlot(): boolean;
   freeSnapshotSlot(): void;
   /** Called when a peer was accepted. */
@@ -121,7 +121,7 @@ export class Inbound implements ConnectionOwner {
     this.#host.ended(this);
   }
 
-  /** The transport closes: ends the timer, and fails a snapshot that is being received. */
+  /** Called when the transport closes. Cancels the timer, and fails a snapshot that is being received. */
   shutdown(): void {
     this.#ackTimer?.cancel();
     this.#receiver?.closed(new OpError("DL_ERR_CLOSED", "the transport is closed"));

@@ -6,7 +6,7 @@ import { LIMITS } from "../../shared/limits.js";
 export interface TransportLimits {
   /** Maximum unsent bytes per peer. Further messages are dropped. */
   readonly sendBufferBytesMax: number;
-  /** The same limit while the connection is being opened. */
+  /** Maximum unsent bytes per peer while the connection is still being opened. */
   readonly connectBufferBytesMax: number;
   readonly frameBytesMax: number;
   readonly snapshotChunkBytes: number;

@@ -1,7 +1,7 @@
 /**
- * Encodes messages and pulses for one peer as they are sent, and returns them for one write per flush. A large batch
- * has several frames, so that the receiver can start before the last byte arrives. Long blocks are not copied: they are
- * immutable, so the socket can read them where they are.
+ * Encodes the messages and pulses (see shared/raft/pulse.ts) for one peer as they are sent, and returns them for one
+ * write per flush. A large batch has several frames, so that the receiver can start before the last byte arrives. Long
+ * blocks of entries are not copied: they are immutable, so the socket can read them where they are.
  */
 import type { ByteWriter as Writer } from "../../shared/codec/bytes.js";
 import { ByteWriter } from "../../shared/codec/bytes.js";
@@ -83,7 +83,7 @@ export class MessageBatch implements BlockSink {
     this.#count += 1;
   }
 
-  /** Returns the bytes of all frames in parts that never change, and empties the batch. */
+  /** Returns the bytes of all frames as a list of buffers that are never modified later, and empties the batch. */
   takeParts(durableSequence: number): Uint8Array[] {
     // Buffer.from uses Node's pool for small copies, and does not zero large ones first.
     const written = Buffer.from(this.#writer.view());

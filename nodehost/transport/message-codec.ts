@@ -55,7 +55,7 @@ const BLOCKS_MAX = 65_536;
 const INTEGERS: readonly number[] = [..."075758876588585556866700667757"].map(Number);
 const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6, 29].includes(type) ? FLAG : 0));
 
-/** Places blocks into a frame without a copy. */
+/** Lets the encoder add a block of entries to a frame without copying it. */
 export interface BlockSink {
   /**
    * Returns true if the sink will send these bytes after the writer's current content. Otherwise the caller writes
@@ -219,7 +219,10 @@ function writeBlocks(w: ByteWriter, blocks: readonly EntryBlock[], sink: BlockSi
   }
 }
 
-/** Reads the messages of a frame. A transport needs only one decoder, which owns the slab for small blocks. */
+/**
+ * Reads the messages of a frame. A transport needs only one decoder, which owns the shared buffer (`Slab`) into which
+ * small blocks are copied.
+ */
 export class MessageDecoder {
   readonly #crc: Crc32;
   readonly #slab = new Slab();

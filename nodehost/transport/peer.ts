@@ -37,7 +37,7 @@ export class Peer implements ConnectionOwner {
   readonly target: Target;
   /** Set by the transport while this peer is in its list of peers to flush. */
   unflushed = false;
-  /** Set by the transport while this peer is in its list of peers with a message that may wait. */
+  /** Set by the transport while this peer is in its list of peers whose `mayWait` messages are being delayed. */
   held = false;
   readonly #core: TransportCore;
   readonly #batch: MessageBatch;
@@ -61,7 +61,7 @@ export class Peer implements ConnectionOwner {
     this.#batch = new MessageBatch(core.encoder, core.env.crc32);
   }
 
-  /** Returns true if the message waits for a flush. */
+  /** Adds a message to the batch. Returns true if the batch needs a flush, and false if the message was dropped. */
   send(message: WireMessage): boolean {
     const connection = this.#connection ?? this.#reconnect();
     if (connection === undefined || !this.#hasRoom(connection)) {
@@ -78,7 +78,7 @@ export class Peer implements ConnectionOwner {
     return true;
   }
 
-  /** Returns true if the pulse waits for a flush. Opens a connection if there is none. */
+  /** Adds a pulse to the batch. Returns true if the batch needs a flush. Opens a connection if there is none. */
   pulse(pulse: HostPulse): boolean {
     const connection = this.#connection ?? this.#reconnect();
     if (connection?.open !== true || !this.#hasRoom(connection)) return false;
@@ -103,13 +103,19 @@ export class Peer implements ConnectionOwner {
     return false;
   }
 
-  /** See Transport.beat. Returns true if there is something to flush. */
+  /**
+   * Makes the next flush send at least an empty frame (see Transport.beat). Returns true if there is something to
+   * flush.
+   */
   beat(): boolean {
     this.#beatDue = (this.#connection ?? this.#reconnect()) !== undefined;
     return this.#beatDue;
   }
 
-  /** See Transport.roundTripMs. The receiver acknowledges an empty frame immediately, and others after a delay. */
+  /**
+   * Returns the last measured round trip, and starts the next measurement (see Transport.roundTripMs). It sends an
+   * empty frame, which the receiver acknowledges immediately, whereas other frames are acknowledged after a delay.
+   */
   measure(): TimeMs | undefined {
     const connection = this.#connection;
     if (connection?.open !== true) return undefined;
@@ -201,7 +207,8 @@ export class Peer implements ConnectionOwner {
   }
 
   /**
-   * The target has connected to this host: it is alive, and a connection to an earlier incarnation of it is obsolete.
+   * Called when a host has connected to this host. If that host is the target, it is alive, so the backoff ends, and a
+   * connection to an earlier incarnation of it is obsolete.
    */
   seen(hello: Hello): void {
     if (this.target !== hello.hostId && this.target !== hello.raftAddress) return;

@@ -1,5 +1,6 @@
 /**
- * Traffic between hosts: one lane for Raft messages, which may be lost, and one with flow control for snapshots.
+ * Traffic between hosts, on two "lanes" (kinds of connection): one for Raft messages, which may be lost, and one with
+ * flow control for snapshots.
  *
  * Messages may be dropped, duplicated and reordered, but never corrupted: every frame and block is verified before it
  * is delivered. Each connection begins with a hello in both directions; a mismatch is a typed error on both sides. A
@@ -20,7 +21,7 @@ import type {
   TimeMs,
 } from "../../shared/types/ids.js";
 
-/** The wire version of release 0.5, the first with the pulse "heap". */
+/** The wire version of release 0.5, the first in which hosts report their heap use (a pulse of the kind "heap"). */
 export const WIRE_VERSION_05 = 4;
 
 /** Identity of a host. The first frame on every connection. */
@@ -69,7 +70,8 @@ export interface TransportHandler {
    */
   onMessages(from: Hello, messages: readonly WireMessage[], durableSequence: number): void;
   /**
-   * Reports the sender's view of its quiescent shards. Delivered after the messages sent before it on this connection.
+   * Delivers a pulse, a host-level message such as the sender's view of its quiesced shards (shared/raft/pulse.ts). It
+   * is delivered after the messages that were sent before it on this connection.
    */
   onPulse(from: Hello, pulse: HostPulse): void;
   /** Decides whether to accept this peer. Throw an OpError to refuse it; its code is sent to the peer. */
@@ -125,7 +127,8 @@ export interface Transport {
    */
   beat(target: Target): void;
   /**
-   * Buffers a pulse after the messages. If there is no connection, the pulse is dropped, and a connection is opened.
+   * Buffers a pulse, a host-level message (shared/raft/pulse.ts), after the messages. If there is no connection, the
+   * pulse is dropped, and a connection is opened.
    */
   pulse(target: Target, pulse: HostPulse): void;
   /** Id of the host that answers at `target`, while a connection to it is open. */
@@ -140,7 +143,9 @@ export interface Transport {
    * measurement. Undefined before the first result.
    */
   roundTripMs?(target: Target): TimeMs | undefined;
-  /** Sends the buffered messages, with one Buffer per peer. Called at the end of each turn. */
+  /**
+   * Sends the buffered messages, with one Buffer per peer. The engine calls it after each pass over its ready replicas.
+   */
   flush(): void;
   /**
    * Streams a snapshot. Resolves when the receiver has stored it. Rejects with an OpError: DL_ERR_UNREACHABLE,

@@ -46,7 +46,7 @@ export function encodeSnapshotChunk(offset: number, bytes: Uint8Array, crc: Crc3
   const start = beginFrame(w, FrameKind.SnapshotChunk);
   w.u64(offset).bytes(bytes);
   sealFrame(w, { start, end: w.length }, 0, crc);
-  // A view without copy: the writer is used for this chunk only.
+  // Return a view instead of a copy, because the writer is used for this chunk only.
   return w.view();
 }
 
@@ -96,7 +96,7 @@ export function encodeSnapshotStatus(error: OpError | undefined, crc: Crc32): Ui
   return w.finish();
 }
 
-/** Returns undefined if the snapshot was stored. */
+/** Decodes the receiver's final status. Returns its error, or undefined if the snapshot was stored. */
 export function decodeSnapshotStatus(frame: Uint8Array): OpError | undefined {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const error = r.bool() ? undefined : readError(r);

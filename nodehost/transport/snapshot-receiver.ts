@@ -2,8 +2,9 @@
  * Receives one snapshot on an accepted link: verifies header, offsets, checksum and total size, passes the chunks to
  * the handler and answers with its result. The link is paused while the handler has unread chunks.
  *
- * Invariants: `done` is called exactly once, after the handler has settled or if it was never called, because only then
- * the stream's slot is free. If the link breaks before the end, the handler's iterable throws.
+ * Invariants: `done` is called exactly once, after the handler has settled or if the handler was never called. Only
+ * then does the stream stop counting against the limit of incoming snapshots. If the link breaks before the end, the
+ * handler's iterable throws.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
@@ -93,7 +94,10 @@ export class SnapshotReceiver {
     );
   }
 
-  /** An async function, so that a synchronous exception of the handler becomes a rejection. */
+  /**
+   * Passes the snapshot to the handler. It is async, so that a synchronous exception of the handler becomes a
+   * rejection.
+   */
   async #store(header: SnapshotHeader): Promise<void> {
     const chunks: SnapshotChunks = { [Symbol.asyncIterator]: () => this.#inbox[Symbol.asyncIterator]() };
     if (this.#owesGoOn) {

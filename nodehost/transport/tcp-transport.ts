@@ -56,7 +56,7 @@ export class TcpTransport implements Transport, InboundHost {
   readonly #senders = new Set<SnapshotSender>();
   readonly #acceptor: TlsAcceptor | undefined;
   #unflushed: Peer[] = [];
-  /** Peers with a message that may wait. */
+  /** The peers that have a delayed message, which was sent with `mayWait`. */
   readonly #held: Peer[] = [];
   #server: Server | undefined;
   #snapshotsIn = 0;
@@ -127,7 +127,10 @@ export class TcpTransport implements Transport, InboundHost {
     if (this.#held.push(peer) === 1) this.core.env.timers.after(HOLD_MS, () => this.#flushHeld());
   }
 
-  /** Flushes the held messages. Most of these peers have been flushed meanwhile, and have nothing left to send. */
+  /**
+   * Flushes the messages that `mayWait` has delayed. Most of their peers have been flushed meanwhile, and have nothing
+   * left.
+   */
   #flushHeld(): void {
     for (const peer of this.#held.splice(0)) {
       peer.held = false;

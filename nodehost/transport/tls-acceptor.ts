@@ -1,6 +1,6 @@
 /**
- * The accepting side of mutual TLS. It reports every refusal in a frame that peers of all versions can read: also to a
- * peer without TLS, or with a wrong certificate.
+ * The accepting side of mutual TLS. It reports every refusal in a frame that peers of all versions can read, even a
+ * peer without TLS or with a wrong certificate.
  */
 import type { Socket } from "node:net";
 import { createServer, type Server, type TLSSocket } from "node:tls";
@@ -68,7 +68,9 @@ export class TlsAcceptor {
 /** Longest name that X.509 allows (ub-common-name). */
 const NAME_CHARS_MAX = 64;
 
-/** Why the peer is refused, in the words that are sent to it. */
+/**
+ * Returns the error that is sent to a peer whose certificate is refused, or undefined if the certificate is accepted.
+ */
 function refusalOf(socket: TLSSocket, env: Env): OpError | undefined {
   const certificate = socket.getPeerCertificate();
   if (certificate.raw === undefined) return new OpError("DL_ERR_TLS", "the peer shows no certificate");
