@@ -1,4 +1,4 @@
-/** The formats of exports and snapshots, for masters and commands that work on backups. The package does not export it. */
+/** The formats of exports and snapshots, for masters and commands that work on backups. This module is not public. */
 export {
   EXPORTED_DESCRIPTION,
   EXPORTED_SNAPSHOT,

@@ -1,7 +1,7 @@
 /**
- * The functions of `drumline/objects` that need much code. `connect` loads it on demand, and the others get it from the
- * host. A module that only defines objects loads none of that code, and a client loads no host code. So this file imports
- * almost nothing but types.
+ * The functions of `drumline/objects` whose implementation is large. `connect` imports its implementation on demand,
+ * and the other functions get theirs from the host. Thus a module that only defines objects loads none of that code,
+ * and a client loads no host code. For that reason this file imports almost nothing but types.
  */
 import type { HttpServer } from "../shared/access/index.js";
 import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";
@@ -36,8 +36,8 @@ export async function connect(hosts: string | readonly string[], options: Connec
 }
 
 /**
- * Lets the host run the commands and queries of objects whose shards have a replica here, also those that arrive over
- * gRPC. Call it once per host.
+ * Enables the host to run the commands and queries of objects whose shards have a replica on it, including calls that
+ * arrive over gRPC. Call it once per host.
  */
 export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
   return codeOf(host).objectCalls(host, options);
