@@ -59,8 +59,8 @@ interface HostStateRequest {
 }
 
 /**
- * After a forced removal the members on the host count as lost, and the host can never return. So it requires the role
- * admin. Throws DL_ERR_PERMISSION_DENIED.
+ * Requires the role admin for a forced removal of hosts, because the members on such a host count as lost, and the host
+ * can never return. Throws DL_ERR_PERMISSION_DENIED.
  */
 export function checkForce({ wanted, force, dryRun }: HostStateRequest, { metadata }: CallContext): void {
   if (wanted === "removed" && force && !dryRun) demandRole(metadata, "admin", "removing hosts by force");

@@ -61,9 +61,9 @@ export interface AdminServiceOptions {
   readonly version: string;
   /** Default settings for the replicas of new shards. */
   readonly settings: ReplicaSettings;
-  /** The NATS servers of this master. Callers learn them without their credentials. */
+  /** The NATS servers of this master. The status reply lists them without their credentials. */
   readonly nats?: readonly string[];
-  /** Where a backup goes whose caller names no directory, and which backups are listed. */
+  /** The default directory for calls that make or list backups and do not name a directory. */
   readonly backupDir?: string | undefined;
   /** Certificates and roles. Default: everyone who can reach the port has all permissions. */
   readonly security?: MasterSecurity | undefined;
@@ -117,11 +117,11 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
 function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<typeof MASTER_SERVICE> {
   const { master, version, settings, env } = options;
   const leading = (): LeaderState | undefined => leadingOf(master);
-  // The NATS servers of this master, even if the leader answers: a loopback address only has a meaning with its
-  // machine.
+  // The status lists the NATS servers of this master, even if the call is forwarded to the leader. The leader's list
+  // may contain a loopback address, which is valid only on the leader's machine.
   const natsServers = (options.nats ?? []).flatMap((server) => publicServer(server) ?? []);
   return {
-    // The only call that must succeed without a leader, in order to report that there is none.
+    // `status` is the only call that must succeed without a leader, so that it can report that there is no leader.
     async status(request, context) {
       master.spares.onAsked(request.spareAddress);
       if (request.emptyAddress !== "") {
@@ -288,7 +288,8 @@ function backupCalls(
 }
 
 /**
- * Undefined until this master has taken over the leadership and made its first plan. Earlier answers would be wrong.
+ * Returns the leader's view of the deployment and its latest plan. Returns undefined until this master has taken over
+ * the leadership and made its first plan, because answers before that would be wrong.
  */
 function leadingOf(master: Master): LeaderState | undefined {
   const view = master.loop.view();

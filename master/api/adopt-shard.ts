@@ -23,9 +23,9 @@ interface AdoptRequest extends Audit {
 }
 
 /**
- * Rejects with DL_ERR_SHARD_NOT_FOUND if no host runs the shard, with DL_ERR_SHARD_NOT_READY if it has no leader, and
- * with DL_ERR_REJECTED if masters could not manage it: it has no app, or its members are identified by address. A shard
- * that is already known is not an error.
+ * Registers a running shard with the masters, which manage it from then on. Rejects with DL_ERR_SHARD_NOT_FOUND if no
+ * host runs the shard, with DL_ERR_SHARD_NOT_READY if it has no leader, and with DL_ERR_REJECTED if masters could not
+ * manage it: it has no app, or its members are identified by address. A shard that is already known is not an error.
  */
 export async function adoptShard(context: AdminContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;
@@ -76,7 +76,10 @@ export function membersText(m: Membership): string {
   return [...membersOf(m)].map(([id, hostId]) => `replica ${id} on ${hostId}`).join(", ");
 }
 
-/** Uses the newest membership that any member reports. Undefined if no report contains membership and app. */
+/**
+ * Builds the record with which a shard is adopted, from the newest membership that any of its replicas reports. Returns
+ * undefined if no report contains both a membership and an app.
+ */
 export function adoptionOf(view: PlanView, shardId: ShardId, settings: ReplicaSettings): AdoptEntry | undefined {
   let best: { readonly membership: Membership; readonly app: string } | undefined;
   for (const { info } of view.reports.replicasOf(shardId)) {

@@ -7,7 +7,10 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { type PlanView, silentMemberHosts } from "../plan/index.js";
 import type { AdminContext } from "./host-admin.js";
 
-/** Resolves to a view that has the answers. Rejects with DL_ERR_NOT_LEADER. */
+/**
+ * Probes the silent hosts of these shards' members, and resolves to a new view that includes the results. Rejects with
+ * DL_ERR_NOT_LEADER.
+ */
 export async function askSilentMembers(
   { master, view }: AdminContext,
   shardIds: readonly ShardId[],

@@ -12,7 +12,7 @@ export interface Audit {
   readonly by: string;
 }
 
-/** For example "kernel update (by ann@ops1)". Throws DL_ERR_INVALID_ARGUMENT. */
+/** Formats the reason and the author, for example "kernel update (by ann@ops1)". Throws DL_ERR_INVALID_ARGUMENT. */
 export function auditText({ reason, by }: Audit): string {
   check("reason", reason, REASON_MAX);
   check("by", by, BY_MAX);
@@ -26,7 +26,7 @@ function check(name: string, text: string, max: number): void {
   throw invalid(what);
 }
 
-/** For example "3 members (shard 1: reason; shard 2: reason; …)". Lists at most five reasons. */
+/** Formats a count with at most five reasons, for example "3 members (shard 1: reason; shard 2: reason; …)". */
 export function listed(
   reasons: readonly { readonly shardId: number; readonly text: string }[],
   noun: "member" | "shard",

@@ -1,4 +1,7 @@
-/** Calls that make and follow backups, which the leading master answers, and those with which it asks the others. */
+/**
+ * Admin calls that start a backup and report its progress, which the leading master answers. Also the calls with which
+ * the leading master queries the other masters.
+ */
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
@@ -16,7 +19,10 @@ interface RunRequest {
   readonly detach: boolean;
 }
 
-/** `backupDir` is the setting of this master. */
+/**
+ * Starts a backup into a directory, and waits for its end unless the request has `detach`. `backupDir` is this master's
+ * setting, which applies if the request names no directory.
+ */
 export async function runBackup({ master }: AdminContext, backupDir: string | undefined, request: RunRequest) {
   const { keep, mastersOnly } = request;
   const directory = request.directory || backupDir;
@@ -29,7 +35,10 @@ export async function runBackup({ master }: AdminContext, backupDir: string | un
   return replyOf(operation);
 }
 
-/** Throws DL_ERR_OPERATION_NOT_FOUND, or the error with which the backup has ended. */
+/**
+ * Returns the progress or result of a recent backup. Throws DL_ERR_OPERATION_NOT_FOUND, or the error with which the
+ * backup has failed.
+ */
 export function getBackup({ master }: AdminContext, { id }: { readonly id: string }) {
   const operation = master.backups.recent.find((one) => one.id === id);
   if (operation !== undefined) return replyOf(operation);
@@ -54,14 +63,20 @@ export async function* downloadBackup(context: AdminContext, mastersOnly: boolea
   for await (const part of parts) yield { ...part, id: operation?.id ?? "", ...operation?.progress };
 }
 
-/** What the leading master cannot know of this one from shard 0. */
+/**
+ * Returns the facts about this master that the leader cannot read from shard 0: the state of its certificates, and the
+ * backup that it is running.
+ */
 function describeMaster({ backups, certificates }: Master) {
   const { expiresAtMs = 0, caExpiresAtMs = 0 } = certificates.own ?? {};
   const access = { certificateExpiresAtMs: expiresAtMs, caExpiresAtMs, accessWarnings: certificates.warnings };
   return { ...access, runningBackupId: backups.running?.id ?? "" };
 }
 
-/** The calls about the machine of this master, which it answers whether it leads or not. */
+/**
+ * Returns the handlers of the calls about this master's local state, such as the backups on its disk. Every master
+ * answers these calls itself, whether it leads or not.
+ */
 export function ownCalls(
   master: Master,
   backupDir: string | undefined,

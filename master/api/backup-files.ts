@@ -1,8 +1,9 @@
 /**
- * Calls that list, read and remove stored backups. A backup is on the master that led when it was made. So the leading
- * master answers for all of them, and asks the others with the calls named "own", which no master forwards.
+ * Calls that list, read and remove stored backups. A backup is stored on the master that was the leader when the backup
+ * was made. So the current leader answers for all masters: it queries the others with the calls that have "Own" in
+ * their names, such as `listOwnBackups`, which are never forwarded.
  *
- * Invariant: a file counts as missing only if the master that has its backup says so, or all masters do.
+ * Invariant: a file is reported as missing only if the master that stores its backup says so, or if all masters do.
  */
 import * as path from "node:path";
 import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
@@ -18,7 +19,10 @@ import type { PeerAnswer } from "../members/index.js";
 /** Masters that share a directory may report different states for one backup. The first in this list wins. */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
 
-/** The backups of all masters that answer, oldest first. `given` is a directory; "" = the `backupDir` of each. */
+/**
+ * Lists the backups of all masters that answer, oldest first. `given` is the directory to list. If it is "", each
+ * master lists its `backupDir`.
+ */
 export async function listBackups(master: Master, backupDir: string | undefined, given: string) {
   const own = await listOwnBackups(master, backupDir, given);
   const answers = await Promise.all(master.peers.askEach(MASTER_SERVICE.listOwnBackups, { directory: given }));
@@ -50,7 +54,7 @@ function silenceText({ master, error }: PeerAnswer<unknown>): string {
   return `the backups of master ${master.replicaId} are not known: ${errorText(error)}`;
 }
 
-/** The backups in the directory, and those that this master has made since its start. */
+/** Lists this master's backups: those in the directory, and those that it has made since it started. */
 export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
   const directory = given || (backupDir ?? "");
   if (given !== "" && !path.isAbsolute(given)) throw invalid(`directory is ${given}, expected an absolute path`);
@@ -76,7 +80,7 @@ function baseOf(master: Master, backupDir: string): string {
   return path.join(backupDir, String(master.options.deploymentId));
 }
 
-/** Removes one backup of this deployment from `backupDir`, for the retention of the leading master. */
+/** Removes one backup of this deployment from `backupDir`. The leading master calls this to delete old backups. */
 export async function removeOwnBackup(master: Master, backupDir: string | undefined, id: string) {
   if (backupDir === undefined) throw invalid(`master ${master.replicaId} has no backupDir`);
   if (!isRunName(id)) throw invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
@@ -110,7 +114,10 @@ export async function readBackup(master: Master, request: ReadRequest) {
   });
 }
 
-/** Reads a piece of one of the three kinds of files that a backup has. */
+/**
+ * Reads a piece of a backup file on this master's disk. Only the manifest, and the description and the snapshot of an
+ * export, can be read.
+ */
 export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
   if (!path.isAbsolute(file) || ![MANIFEST, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))) {
     throw invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);

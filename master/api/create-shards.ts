@@ -60,9 +60,9 @@ export interface CreateReply {
 }
 
 /**
- * Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE, DL_ERR_SHARD_EXISTS or
- * DL_ERR_NOT_LEADER. After an error the shards that were already created remain. The same call with the same key
- * creates the rest.
+ * Creates the requested shards. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE,
+ * DL_ERR_SHARD_EXISTS or DL_ERR_NOT_LEADER. After an error the shards that were already created remain. The same call
+ * with the same key creates the rest.
  */
 export async function createShards(context: CreateContext, request: CreateRequest): Promise<CreateReply> {
   const { master, signal, env } = context;
@@ -77,7 +77,7 @@ export async function createShards(context: CreateContext, request: CreateReques
   const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
   const commit = async ({ clientKey, spec }: ShardRequest, places: readonly ReplicaPlace[]): Promise<ShardId> => {
-    // The command would return the same id, but record the event `shard.created` again.
+    // Skip the command if the shard exists: it would return the same id, but record the event `shard.created` again.
     const made = madeWith(master.store.view(), clientKey);
     if (made !== undefined && !made.tombstone && sameSpec(made.spec, spec)) return made.shardId;
     return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
@@ -102,8 +102,9 @@ function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
 }
 
 /**
- * Fills the fields that the request leaves to the masters. A repeated request gets them from `existing`, the result of
- * the first one, so that it succeeds after a change of the defaults. Throws DL_ERR_INVALID_ARGUMENT.
+ * Fills the fields listed in `request.defaulted` from the masters' shard defaults. A retried request takes them from
+ * `existing`, the spec that its first attempt created, so that the retry succeeds even if the defaults have changed
+ * since. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function withDefaults(
   request: ShardDefaults & { readonly defaulted?: readonly string[] },
@@ -119,7 +120,10 @@ export function withDefaults(
   return members;
 }
 
-/** `base` with the named fields of `from`. Throws DL_ERR_INVALID_ARGUMENT for an unknown name. */
+/**
+ * Returns a copy of `base` in which the given `fields` have the values of `from`. Throws DL_ERR_INVALID_ARGUMENT for an
+ * unknown field.
+ */
 export function replaced(base: ShardDefaults, fields: readonly string[], from: ShardDefaults): ShardDefaults {
   const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
   if (unknown !== undefined) throw invalid(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
@@ -217,7 +221,10 @@ function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaS
   return settings;
 }
 
-/** Refuses a key that was used with another count. It would create more shards instead of repeating the first call. */
+/**
+ * Rejects an idempotency key that was already used with a different shard count. Such a request would create more
+ * shards instead of repeating the first call.
+ */
 function checkKey(db: MasterView, key: string, shardRequests: readonly ShardRequest[]): void {
   const first = shardRequests[0];
   if (key === "" || first === undefined || db.clientKeys.get(first.clientKey) !== undefined) return;
@@ -235,7 +242,10 @@ function keyOf(key: string, n: number, count: number): string {
   return `${key}#${n}/${count}`;
 }
 
-/** Rejects with DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or DL_ERR_NOT_PLACEABLE. */
+/**
+ * Chooses the hosts for the replicas of a new shard. Throws DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or
+ * DL_ERR_NOT_PLACEABLE.
+ */
 export function placesFor(
   view: PlanView,
   spec: ShardSpec,
@@ -253,7 +263,10 @@ export function placesFor(
   throw new OpError("DL_ERR_NOT_PLACEABLE", placement.reason);
 }
 
-/** The places are examples: nothing is committed, so the placements do not take each other into account. */
+/**
+ * Describes on which hosts each shard would be created. The hosts are only examples: nothing is committed, so the
+ * placements do not take each other into account.
+ */
 function dryRun(view: PlanView, shardRequests: readonly ShardRequest[], env: Env): string[] {
   return shardRequests.map(({ spec }, n) => {
     const places = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);

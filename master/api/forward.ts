@@ -10,7 +10,7 @@ import type { Master } from "../loop/index.js";
 import type { MasterMember } from "../members/index.js";
 
 const FORWARDED = "drumline-forwarded";
-/** Long enough for a backup. The caller's own deadline ends other calls earlier. */
+/** Timeout of a forwarded call. It is long enough for a backup. The caller's deadline ends other calls earlier. */
 const TIMEOUT_MS = 600_000;
 
 export class Forwarder {
@@ -40,7 +40,10 @@ export class Forwarder {
     return context.metadata.get(FORWARDED).length > 0;
   }
 
-  /** Rejects with DL_ERR_NOT_LEADER if no other master is known to lead, or if the call was already forwarded. */
+  /**
+   * Sends the call to the leading master. Rejects with DL_ERR_NOT_LEADER if no other master is known to lead, or if the
+   * call was already forwarded.
+   */
   async forward<Sent, Got extends Sent, ReplySent, ReplyGot>(
     method: Method<Sent, Got, ReplySent, ReplyGot, false>,
     request: Sent,
@@ -108,8 +111,8 @@ function signed<Request>(request: Request, { metadata }: Pick<CallContext, "meta
 }
 
 /**
- * The leader has probably just failed, and an election will follow. The outcome of the call stays as known or unknown
- * as in the original error.
+ * Converts DL_ERR_UNREACHABLE into DL_ERR_NOT_LEADER, because the leader has probably just failed and an election will
+ * follow. The new error keeps the `outcome` of the original error.
  */
 function leaderGone({ replicaId, apiAddress }: MasterMember, error: unknown): unknown {
   if (!isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") return error;

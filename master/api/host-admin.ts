@@ -1,7 +1,7 @@
 /**
- * Operator commands for hosts: maintenance, drain, removal, acknowledged loss. Each one is first evaluated with the
+ * Operator commands for hosts: maintenance, drain, removal, acknowledged loss. Each command is first evaluated with the
  * planner's own rules. If it would cost a shard its quorum, or could never finish, it is refused unless forced. A dry
- * run ends there.
+ * run only returns the result of this evaluation.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -45,7 +45,10 @@ interface HostChange {
 
 type Chosen = readonly HostRecord[];
 
-/** Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND, DL_ERR_HOST_REMOVED or DL_ERR_UNSAFE. */
+/**
+ * Puts hosts into maintenance, drains them, removes them, or returns them to normal use. Rejects with
+ * DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND, DL_ERR_HOST_REMOVED or DL_ERR_UNSAFE.
+ */
 export async function setHostState(context: AdminContext, request: HostStateRequest) {
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
   const hosts = chosenHosts(context.view, given);

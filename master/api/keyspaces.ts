@@ -61,8 +61,8 @@ interface CreateRequest {
 }
 
 /**
- * Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_KEYSPACE_EXISTS, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE, or
- * DL_ERR_VERSION if the feature level is too low for keyspaces.
+ * Records a new keyspace in shard 0. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_KEYSPACE_EXISTS, DL_ERR_APP_UNKNOWN,
+ * DL_ERR_NOT_PLACEABLE, or DL_ERR_VERSION if the feature level is too low for keyspaces.
  */
 export async function createKeyspace(
   context: AdminContext,
@@ -127,7 +127,10 @@ function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSetting
   return spec;
 }
 
-/** Existing shards keep their members and rules, so a request must not ask for others. */
+/**
+ * Checks a request that builds a keyspace from existing shards. These shards keep their members and placement rules, so
+ * the request must not ask for different ones.
+ */
 function checkExisting(view: PlanView, request: CreateRequest): void {
   const { db } = view;
   const split = request.shardIds.length === 0 ? undefined : unknownParentOf(view, request.shardIds);
@@ -161,7 +164,7 @@ function checkCount(count: number): void {
   if (count > KEYSPACE_SHARDS_MAX) throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
 }
 
-/** Rejects with DL_ERR_KEYSPACE_NOT_FOUND if a name is given and unknown. */
+/** Lists all keyspaces, or only the named one. Throws DL_ERR_KEYSPACE_NOT_FOUND if the name is unknown. */
 export function listKeyspaces(leading: LeaderState, { name }: { readonly name: string }) {
   const { keyspaces } = leading.view.db;
   const records = name === "" ? [...keyspaces.values()] : [keyspaceOf(leading, name)];
@@ -174,17 +177,19 @@ interface ChangeRequest extends Audit, ShardDefaults {
   readonly fields: readonly string[];
   readonly dryRun: boolean;
   readonly force: boolean;
-  /** 0 = auto. */
+  /** The wanted number of shards; 0 = the masters decide ("auto"). */
   readonly shards: number;
   readonly allowPause: boolean;
 }
 
-/** Number of shards whose objections a refusal quotes. */
+/** When a change is rejected as unsafe, the error quotes the reasons of at most this many shards. */
 const OBJECTIONS_SHOWN = 3;
 
 /**
- * Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_INVALID_ARGUMENT, DL_ERR_UNSAFE if there are not enough hosts (unless
- * forced) or a split would pause for long (unless allowed), or DL_ERR_VERSION below feature level 3, for shards 4.
+ * Changes the members, placement rules or shard count of a keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND or
+ * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_UNSAFE if there are not enough hosts (unless forced), or if a split
+ * would pause a shard for long (unless allowed). Rejects with DL_ERR_VERSION below feature level 3, or below level 4
+ * for a change of the shard count.
  */
 export async function changeKeyspace(
   { env, master, view }: AdminContext,
@@ -266,7 +271,7 @@ interface DeleteRequest extends Audit {
   readonly dryRun: boolean;
 }
 
-/** Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
+/** Deletes a keyspace, and its shards if `deleteShards` is set. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
 export async function deleteKeyspace({ env, master }: AdminContext, leading: LeaderState, request: DeleteRequest) {
   const { name, deleteShards: deletesShards, dryRun } = request;
   const { ranges } = keyspaceOf(leading, name);
@@ -283,8 +288,8 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
 }
 
 /**
- * Refuses to delete a shard whose keyspace would then have slots without a shard, or a retired one that still forwards
- * calls. Throws DL_ERR_REJECTED.
+ * Throws DL_ERR_REJECTED if the shard must not be deleted: it serves a range of a keyspace's hash slots, or it was
+ * retired by a split and still forwards calls.
  */
 export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
   const split = retirementOf(db, shardId);
@@ -328,9 +333,9 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
 }
 
 /**
- * Checks that existing shards have their objects in the ranges that a new keyspace would give them. A shard does not
- * know its own range, and an object outside of it could never be called again. Resolves to a warning for each shard
- * that cannot be asked. Rejects with DL_ERR_INVALID_ARGUMENT.
+ * Checks that the objects of existing shards lie in the slot ranges that a new keyspace would assign to these shards. A
+ * shard does not know its range, and an object outside the range could never be called again. Resolves to a warning for
+ * each shard that cannot be queried. Rejects with DL_ERR_INVALID_ARGUMENT.
  */
 async function checkExistingRanges(
   { master, view: { db } }: AdminContext,

@@ -24,8 +24,8 @@ interface LimitsRequest extends Audit {
 }
 
 /**
- * Without a new value it only returns the limits. Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the
- * feature level is too low for a snapshot rate.
+ * Changes the limits and returns them. A request without new values changes nothing. Rejects with
+ * DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the feature level is too low for a snapshot rate.
  */
 export async function setLimits({ env, master, view }: AdminContext, request: LimitsRequest) {
   const why = auditText(request);
@@ -49,7 +49,7 @@ export async function setLimits({ env, master, view }: AdminContext, request: Li
   const shown = toWire(limits);
   const isNewRate = rate !== view.db.snapshotRate;
   if (!request.dryRun && (isNewRate || JSON.stringify(shown) !== JSON.stringify(toWire(before)))) {
-    // The rate comes first, so that nothing changes if the feature level refuses it.
+    // Commit the rate first, so that nothing changes if the feature level is too low for that command.
     if (isNewRate) await master.store.commit({ kind: "setSnapshotRate", bytesPerSecond: rate });
     await master.store.commit({ kind: "setLimits", limits });
     const snapshots = rate === 0 ? "" : `, snapshots ${bytesText(rate)}/s`;

@@ -12,8 +12,8 @@ interface ChangeRequest extends Audit {
 }
 
 /**
- * Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_INVALID_ADDRESS, DL_ERR_UNSAFE, DL_ERR_NOT_LEADER or
- * DL_ERR_CONFIG_CHANGE_PENDING.
+ * Adds or removes a master. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_INVALID_ADDRESS, DL_ERR_UNSAFE,
+ * DL_ERR_NOT_LEADER or DL_ERR_CONFIG_CHANGE_PENDING.
  */
 export async function changeMasters({ env, master }: AdminContext, request: ChangeRequest) {
   const { action, raftAddress, dryRun } = request;

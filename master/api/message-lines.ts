@@ -5,7 +5,10 @@ import type { MasterView } from "../db/index.js";
 
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 
-/** One line for each keyspace of these shards. `consistent` names the keyspaces that a backup saved at one moment. */
+/**
+ * Returns a line of explanation for each keyspace that contains some of these shards. `consistent` names the keyspaces
+ * whose shards the backup saved at the same point in time.
+ */
 export function messageLines(
   db: Pick<MasterView, "keyspaces" | "shards">,
   shardIds: readonly ShardId[],

@@ -1,8 +1,9 @@
 /**
- * RecoverShards: continues each shard that has permanently lost its quorum with one survivor. A dry run returns the
- * plan, the losses, and a hash of everything on which the plan depends. The actual call must contain this hash, and is
- * executed only if the plan has not changed. It creates an operation per shard in shard 0, which completes without the
- * caller, and also under another master (master/plan/repair/shard-recovery.ts). Both calls first ask the silent hosts.
+ * RecoverShards: restarts each shard that has permanently lost its quorum from one surviving replica. A dry run returns
+ * the plan, the expected losses, and a hash of everything on which the plan depends. The actual call must contain this
+ * hash, and is executed only if the plan has not changed. It creates one operation per shard in shard 0, which
+ * completes without the caller, even if another master takes over (master/plan/repair/shard-recovery.ts). Both the dry
+ * run and the actual call first probe the silent hosts.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
@@ -53,11 +54,11 @@ interface NotNow {
 }
 
 /**
- * Rejects with DL_ERR_CHANGED_MEANWHILE if the hash does not match the current plan, and with DL_ERR_HOLDS_LESS if
- * another survivor has more entries. For explicitly named shards also with DL_ERR_SHARD_NOT_FOUND,
- * DL_ERR_SHARD_NOT_READY (it is not yet clear which members are lost), DL_ERR_REJECTED (the shard has a quorum, or no
- * data is left), DL_ERR_UNSAFE (a silent member runs) or DL_ERR_OPERATION_OPEN. With DL_ERR_HOST_NOT_FOUND for
- * `giveUp`.
+ * Plans the recovery, and starts it unless this is a dry run. Rejects with DL_ERR_CHANGED_MEANWHILE if the hash does
+ * not match the current plan, and with DL_ERR_HOLDS_LESS if another survivor has more entries. For explicitly named
+ * shards also with DL_ERR_SHARD_NOT_FOUND, DL_ERR_SHARD_NOT_READY (it is not yet clear which members are lost),
+ * DL_ERR_REJECTED (the shard has a quorum, or no data is left), DL_ERR_UNSAFE (a silent member runs) or
+ * DL_ERR_OPERATION_OPEN. Rejects with DL_ERR_HOST_NOT_FOUND if `giveUp` names an unknown host.
  */
 export async function recoverShards(context: AdminContext, plan: Plan, request: RecoverRequest) {
   const { env, master } = context;
@@ -106,8 +107,9 @@ function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaI
 }
 
 /**
- * A shard whose silent members still answer has not lost its quorum. It is included so that the operator learns why it
- * cannot be recovered.
+ * True if the shard should be examined for recovery. This includes shards with members on hosts that send no reports.
+ * If those hosts still answer probes, the shard has not lost its quorum, but the operator then learns why it cannot be
+ * recovered.
  */
 function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
   if (health === "quorumLost") return true;
@@ -166,13 +168,15 @@ function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostI
   return { loss, survivor };
 }
 
-/** Silent hosts that may still run removed members. */
+/**
+ * Returns the silent hosts of the members that the recoveries exclude. These hosts may still be running the members.
+ */
 function silentHosts(view: PlanView, recoveries: readonly Recovery[]): HostId[] {
   const silent = recoveries.flatMap(({ loss }) => loss.lost.filter((m) => m.silent).map((m) => m.hostId));
   return [...new Set(silent)].filter((hostId) => view.db.hosts.get(hostId)?.removed === false).sort();
 }
 
-/** Covers all facts of the plan, but no ages or texts that change on their own. */
+/** Hashes all facts on which the recovery plan depends. Leaves out ages and texts that change with time alone. */
 function hashOf(view: PlanView, recoveries: readonly Recovery[]): string {
   const facts = recoveries.map(({ loss, survivor }) => [
     loss.shardId,
@@ -208,7 +212,7 @@ function toWire({ loss, survivor }: Recovery, operationId: number) {
   return { ...known, replicaId, hostId, survivors, lost, operationId };
 }
 
-/** A shard with the survivor that continues. */
+/** A shard that has lost its quorum, and the surviving replica from which it is recovered. */
 interface Recovery {
   readonly loss: ShardLoss;
   readonly survivor: Survivor;

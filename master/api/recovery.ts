@@ -1,7 +1,7 @@
 /**
- * The end of a recovery of the masters. After shard 0 was reduced to a survivor or rebuilt from a backup, masters only
- * observe until an operator has compared their state with the hosts' reports and confirms it. Unknown shards are then
- * adopted from the reports of their members.
+ * The last step of a recovery of the masters. After shard 0 was reduced to one surviving replica or rebuilt from a
+ * backup, the masters change nothing until an operator has compared their state with the hosts' reports and confirms
+ * it. Unknown shards are then adopted from the reports of their members.
  */
 import { OpError } from "../../shared/errors.js";
 import { counted } from "../../shared/text/count.js";
@@ -29,8 +29,9 @@ interface ConfirmRequest extends Audit {
 }
 
 /**
- * Must be called before every command that depends on the masters' knowledge of shards. Before the confirmation, an id
- * or a name may belong to a shard that was created after the backup. Throws DL_ERR_REJECTED.
+ * Throws DL_ERR_REJECTED if shard 0 was rebuilt and no operator has confirmed that yet. Must be called before every
+ * command that depends on the masters' knowledge of shards: until the confirmation, an id or a name that seems free may
+ * belong to a shard that was created after the backup.
  */
 export function checkConfirmed({ masterLineage, db }: PlanView): void {
   if (masterLineage <= db.confirmedLineage) return;
@@ -39,8 +40,8 @@ export function checkConfirmed({ masterLineage, db }: PlanView): void {
 }
 
 /**
- * Rejects with DL_ERR_REJECTED if the given deployment id or lineage is wrong, or if the masters still wait for
- * reports.
+ * Confirms the rebuilt shard 0, and adopts the shards that only the hosts know. Rejects with DL_ERR_REJECTED if the
+ * given deployment id or lineage is wrong, or if the masters still wait for reports.
  */
 export async function confirmRecovery(context: AdminContext, settings: ReplicaSettings, request: ConfirmRequest) {
   const { env, master, view } = context;

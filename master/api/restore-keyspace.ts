@@ -1,7 +1,8 @@
 /**
- * The admin calls that restore a backup into a new keyspace, called a copy (master/db/state/restored-keyspaces.ts). The
- * caller has the backup, and sends each shard to the host that RestoreCopy names. It repeats that call until the copy
- * is complete, so an interrupted restore continues.
+ * The admin calls that restore a backup into a new keyspace, which the code calls a "copy"
+ * (master/db/state/restored-keyspaces.ts). The caller has the backup, and uploads each shard to the host that the
+ * RestoreCopy reply names. The caller repeats RestoreCopy until the restore is complete, so an interrupted restore can
+ * be continued.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -42,7 +43,7 @@ interface CopyRequest extends Audit, ShardDefaults {
   readonly app: string;
   readonly region: string;
   readonly shards: number;
-  /** In place of `shards`, for unequal ranges. */
+  /** The first hash slot of each shard. Given instead of `shards` if the slot ranges have unequal sizes. */
   readonly firstSlots: readonly number[];
   readonly isKeyspace: boolean;
   readonly finish: boolean;
@@ -50,8 +51,9 @@ interface CopyRequest extends Audit, ShardDefaults {
 }
 
 /**
- * Rejects with DL_ERR_KEYSPACE_EXISTS or DL_ERR_SHARD_EXISTS unless the name is free or belongs to the same unfinished
- * restore, and with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or DL_ERR_VERSION.
+ * Starts, continues or finishes a restore into a new keyspace or shard, and returns its progress. Rejects with
+ * DL_ERR_KEYSPACE_EXISTS or DL_ERR_SHARD_EXISTS unless the name is free or belongs to the same unfinished restore, and
+ * with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or DL_ERR_VERSION.
  */
 export async function restoreCopy(
   context: AdminContext,
@@ -137,7 +139,8 @@ function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): bo
 }
 
 /**
- * Discards all shards of the restore, because the others refer to the lost shard by its id. No client has seen them.
+ * Returns the command that deletes an unfinished restore after one of its shards is lost. All its shards are deleted,
+ * because the others refer to the lost shard by its id. No client has seen them yet.
  */
 function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRequest, atMs: number) {
   const reason = "a host of the unfinished copy is lost, and its restore begins again";
@@ -154,7 +157,8 @@ function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: numb
   const chosen: ReplicaPlace[] = [];
   const load = ({ hostId }: ReplicaPlace): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
-    // Absent hosts are excluded: a restore loads one replica, and is not complete until the shard has all its voters.
+    // Exclude hosts that are currently absent. A restore loads one replica, and is not complete until the shard has all
+    // its voters.
     const places = placesFor(view, spec, seed + at, false);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
@@ -163,8 +167,8 @@ function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: numb
 }
 
 /**
- * A restored shard is complete when it has all its voters. Before that, the loss of one host could lose acknowledged
- * writes.
+ * Returns the progress of one restored shard. The shard is complete only when it has all its voters, because until then
+ * the loss of one host could lose acknowledged writes.
  */
 function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
   const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
@@ -178,12 +182,16 @@ function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confi
 
 interface ResumeRequest extends Audit {
   readonly name: string;
-  /** "" only resumes. */
+  /** The name under which the restored keyspace becomes an ordinary keyspace. If "", it is only resumed. */
   readonly promoteAs: string;
   readonly dryRun: boolean;
 }
 
-/** Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a shard. */
+/**
+ * Resumes the alarms and messages of a restored keyspace, which starts paused, and optionally promotes it to an
+ * ordinary keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a
+ * shard.
+ */
 export async function resumeCopy({ env, master, view }: AdminContext, request: ResumeRequest) {
   const { name, promoteAs } = request;
   const { keyspaces, shards } = view.db;

@@ -23,7 +23,7 @@ interface RestoreRequest extends Audit {
   readonly directory: string;
   readonly shardIds: readonly ShardId[];
   readonly dryRun: boolean;
-  /** With an empty `directory`: the caller sends the exports to the hosts. */
+  /** Used if `directory` is empty: describes the exports that the caller uploads to the hosts itself. */
   readonly uploads: readonly Uploaded[];
   readonly consistent: readonly string[];
 }
@@ -44,8 +44,9 @@ interface Exported {
 }
 
 /**
- * Rejects with DL_ERR_INVALID_ARGUMENT if the directory cannot be used. For explicitly named shards also with the
- * errors of `planRestore`, and with those of reading an export.
+ * Plans the restore of each shard, and starts it unless this is a dry run. Rejects with DL_ERR_INVALID_ARGUMENT if the
+ * directory cannot be used. For explicitly named shards also with the errors of `planRestore`, and with those of
+ * reading an export.
  */
 export async function restoreShards(context: AdminContext, plan: Plan, request: RestoreRequest) {
   const { env, master } = context;
@@ -65,7 +66,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
     const from = isUploaded ? uploadedPath(shardId) : path.join(directory, `shard-${shardId}`);
     const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
-      // The caller checks what it uploads, because only it has the manifest.
+      // For an upload the caller makes this check, because only the caller has the backup's manifest.
       if (!isUploaded) checkNotSplitSince(shardId, childrenIn(view.db), manifest);
       const order = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);

@@ -24,8 +24,8 @@ interface CancelRequest extends Audit {
 }
 
 /**
- * Rejects with DL_ERR_REJECTED if the cancellation would leave the shard in an intermediate state. An operation that
- * has already ended is not an error.
+ * Cancels an open operation. Rejects with DL_ERR_REJECTED if the cancellation would leave the shard in an intermediate
+ * state. An operation that has already ended is not an error.
  */
 export async function cancelOperation({ env, master, view }: AdminContext, request: CancelRequest) {
   const { operationId, holdMs } = request;
@@ -107,15 +107,16 @@ interface UpdateRequest extends Audit {
   readonly placement: readonly string[];
   readonly dryRun: boolean;
   readonly force: boolean;
-  /** 0: change the shard whatever its current revision is. */
+  /** The revision that the shard's spec must have for the change to apply; 0 = any revision. */
   readonly revision: number;
 }
 
 const FIELDS: ReadonlySet<string> = new Set(["name", "voters", "nonVotings", "witnesses", "placement"]);
 
 /**
- * Rejects with DL_ERR_INVALID_ARGUMENT, with DL_ERR_UNSAFE if there are not enough hosts (unless forced), and with
- * DL_ERR_CHANGED_MEANWHILE if the shard is not at the given revision.
+ * Changes the name, member counts or placement rules of a shard. Rejects with DL_ERR_INVALID_ARGUMENT, with
+ * DL_ERR_UNSAFE if there are not enough hosts (unless forced), and with DL_ERR_CHANGED_MEANWHILE if the shard is not at
+ * the given revision.
  */
 export async function updateShard(context: AdminContext, { plan }: LeaderState, request: UpdateRequest) {
   const { env, master, view } = context;
@@ -140,7 +141,8 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
   if (!request.dryRun) {
     const atMs = env.wallClockMs();
     const reason = `${lines.join("; ")}: ${auditText(request)}`;
-    // Needed even if the caller gives no revision: otherwise this command could revert a change made after this view.
+    // The command carries a revision even if the caller gave none. Otherwise it could revert a change that was
+    // committed after `view` was taken.
     const revision = request.revision === 0 ? shard.specRevision : request.revision;
     await master.store.commit({ kind: "changeSpec", shardId, spec, revision, reason, atMs });
     master.loop.poke();
@@ -173,7 +175,10 @@ interface MoveRequest extends Audit {
   readonly force: boolean;
 }
 
-/** Rejects with the errors of `requestMove`, and with DL_ERR_UNSAFE if the placement gets worse, unless forced. */
+/**
+ * Starts an operation that moves a replica to another host. Rejects with the errors of `requestMove`, and with
+ * DL_ERR_UNSAFE if the placement gets worse, unless forced.
+ */
 export async function moveReplica({ master, view }: AdminContext, request: MoveRequest) {
   const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
   const ordered = requestMove(view, { shardId, from, to, why: auditText(request) });
@@ -194,7 +199,8 @@ interface LeaderRequest extends Audit {
 }
 
 /**
- * Resolves when the command is accepted, without waiting for the transfer. Rejects with the errors of `requestLeader`.
+ * Requests a leadership transfer to the given host. Resolves when the command is accepted, without waiting for the
+ * transfer. Rejects with the errors of `requestLeader`.
  */
 export async function moveLeader({ env, master, view }: AdminContext, request: LeaderRequest) {
   const { shardId, hostId, dryRun } = request;
@@ -205,7 +211,7 @@ export async function moveLeader({ env, master, view }: AdminContext, request: L
     const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
     await master.store.commit({ ...event, subject: `shard:${shardId}`, text, atMs: env.wallClockMs() });
   }
-  // Balancing must also leave a leader alone that is on the chosen host already.
+  // Record the request even if the leader is already on the chosen host, so that balancing does not move it away.
   if (!dryRun) master.loop.requestLeader(shardId, replicaId);
   return { replicaId, leads, plan: [...lines] };
 }
@@ -225,7 +231,10 @@ function scrubProgress(master: Master) {
   return { ...progress, findings: findings.map((f) => ({ ...f, replicaIds: [...f.replicaIds] })) };
 }
 
-/** Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined. */
+/**
+ * Lifts the quarantine that a scrub has put on diverged replicas of a shard. Rejects with DL_ERR_REJECTED if no replica
+ * of the shard is quarantined.
+ */
 export async function releaseQuarantine(
   { env, master, view }: AdminContext,
   request: Audit & { readonly shardId: ShardId },

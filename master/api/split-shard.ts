@@ -1,4 +1,4 @@
-/** An operator's split of one shard. The planner carries it out (master/plan/split). */
+/** The admin call that splits one shard. The planner carries out the split (master/plan/split). */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { retirementOf, slotsByShard } from "../db/index.js";
@@ -13,8 +13,9 @@ interface SplitRequest extends Audit {
 }
 
 /**
- * Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_REJECTED, DL_ERR_OPERATION_OPEN, DL_ERR_VERSION below feature level 4,
- * and with DL_ERR_UNSAFE if the pause would be long, unless that is allowed.
+ * Starts the split of a shard. Rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_REJECTED, DL_ERR_OPERATION_OPEN,
+ * DL_ERR_VERSION below feature level 4, and with DL_ERR_UNSAFE if the split would pause the shard for long, unless
+ * `allowPause` is set.
  */
 export async function splitShard({ master, view }: AdminContext, request: SplitRequest) {
   const { shardId, dryRun, allowPause } = request;

@@ -1,4 +1,4 @@
-/** Dashboard queries about hosts: the cells of the map, pages of rows, and single hosts. */
+/** Dashboard queries about hosts: the cells of the overview's host map, pages of the host table, and single hosts. */
 
 import { OpError } from "../../../shared/errors.js";
 import type { Sliced } from "../../../shared/scheduling/sliced.js";
@@ -8,7 +8,10 @@ import { hostsShown } from "../../views/views.js";
 import { wholeNumber } from "./query-params.js";
 
 const PAGE = 100;
-/** A slice of work covers many hosts, because each call of `hostsShown` also iterates over all hosts. */
+/**
+ * Number of hosts that are processed between two yields. It is large because each call of `hostsShown` also iterates
+ * over all hosts.
+ */
 const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
 
@@ -27,7 +30,7 @@ export interface HostCell {
   readonly reason: string;
   /** Version that the host runs; empty = this master has no report of it. */
   readonly version: string;
-  /** Wall clock of the masters when it was started, in milliseconds since 1970; 0 if unknown. */
+  /** When the host was started, by the masters' wall clock, in milliseconds since 1970; 0 if unknown. */
   readonly startedAtMs: number;
   /** Number of shard members that the host has or will get. */
   readonly members: number;
@@ -48,7 +51,7 @@ export interface HostCells {
   readonly writesPerSecond: number;
 }
 
-/** All hosts that are not removed. If there are more than `max`, the worst ones. */
+/** Returns a cell for each host that is not removed. If there are more than `max`, keeps those in the worst states. */
 export function* hostCells(view: PlanView, max: number): Sliced<HostCells> {
   const cells = yield* cellsOf(view, () => true);
   const writesPerSecond = cells.reduce((sum, cell) => sum + cell.writesPerSecond, 0);
@@ -59,8 +62,8 @@ export function* hostCells(view: PlanView, max: number): Sliced<HostCells> {
 }
 
 /**
- * Parameters: `state` (or "trouble" for all hosts that are not up), `search` (in address, labels and id), and `after`
- * (number of hosts to skip).
+ * Returns one page of the host table. Parameters: `state` (or "trouble" for all hosts that are not up), `search` (in
+ * address, labels and id), and `after` (number of hosts to skip).
  */
 export function* hostPage(view: PlanView, params: URLSearchParams): Sliced<object> {
   const state = params.get("state") ?? "";
@@ -73,7 +76,7 @@ export function* hostPage(view: PlanView, params: URLSearchParams): Sliced<objec
   return { hosts: found.slice(after, after + PAGE), found: found.length, after, limit: PAGE };
 }
 
-/** Throws DL_ERR_HOST_NOT_FOUND. */
+/** Returns the details of one host, with its load history. Throws DL_ERR_HOST_NOT_FOUND. */
 export function getHostPanel(view: PlanView, hostId: string) {
   const record = view.db.hosts.get(hostId);
   if (record === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", JSON.stringify(hostId));

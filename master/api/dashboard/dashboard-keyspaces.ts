@@ -1,7 +1,9 @@
 /**
- * Dashboard query about keyspaces: a summary of each, and the objects, runs and open work of one.
+ * Dashboard query about keyspaces: a summary of every keyspace, and for one selected keyspace its object counts, method
+ * statistics and pending tasks.
  *
- * Invariant: it has no state, arguments or error text, because reports have none; and keys only of hosts that allow it.
+ * Invariant: the answer contains no object state, arguments or error text, because the hosts' reports contain none. It
+ * contains object keys only from hosts that allow this.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -25,7 +27,10 @@ const KEYSPACES_MAX = 200;
 const ROWS_MAX = 200;
 const HOT_KEYS_MAX = 10;
 
-/** Without a name it shows the first keyspace that has problems, or else the first of all. */
+/**
+ * Returns the keyspace list and the details of the keyspace `name`. Without a name, it selects the first keyspace that
+ * has problems, or else the first keyspace.
+ */
 export function* getKeyspacePanel(leading: LeaderState, name: string | null): Sliced<object> {
   const all = yield* keyspaceFigures(leading.view);
   const troubled = all.filter(({ problems }) => problems.length > 0);
@@ -89,7 +94,8 @@ function methodRow({ type, method, perSecond, outcomes, durations }: MethodFigur
 }
 
 /**
- * Interpolates within the bucket, as Prometheus does. The last bucket has no upper bound, so its lower bound is used.
+ * Estimates a quantile from a histogram of durations. Interpolates within the bucket, as Prometheus does. The last
+ * bucket has no upper bound, so its lower bound is used.
  */
 export function quantileOf(durations: readonly number[], share: number): number {
   let rank = share * sumOf(durations, Number);

@@ -14,7 +14,10 @@ interface HostCurves {
   readonly curves: LoadCurves;
 }
 
-/** `total` has the sum of the writes, their mean duration, and the busiest processor and fullest disk of each step. */
+/**
+ * Returns the load curves of the busiest hosts, and `total` for the deployment. For each time step, `total` has the sum
+ * of the write rates, the mean write latency, and the highest CPU and disk usage of any host.
+ */
 export function* getLoadPanel(view: PlanView): Sliced<object> {
   const hosts: HostCurves[] = [];
   for (const { hostId, removed } of view.db.hosts.values()) {
@@ -29,7 +32,7 @@ export function* getLoadPanel(view: PlanView): Sliced<object> {
   return { total, hosts: shown, more: hosts.length - shown.length };
 }
 
-/** The newest value, even if the current step has none yet. */
+/** Returns the newest value of a curve, skipping time steps that have no value yet. */
 function lastOf(curve: Curve): number {
   return curve.findLast((value) => value !== null) ?? 0;
 }

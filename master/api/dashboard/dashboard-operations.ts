@@ -27,9 +27,9 @@ export function operationsOfShard({ view, plan }: LeaderState, shardId: number) 
 }
 
 /**
- * Returns the number of skipped copy steps, or 0 if the operation copies a snapshot. An operation that promotes an
- * existing member has the copy steps too, but skips them. A skipped step is recognized by having no expected
- * membership.
+ * Returns how many steps to hide because the operation promotes an existing member, or 0 if it creates a replica. A
+ * promotion has the same list of steps as a new replica, but skips those that add and fill the replica. A skipped step
+ * is recognized by having no expected config change index.
  */
 function skippedCopySteps({ steps, step }: Operation): number {
   const join = steps.findIndex(({ kind }) => kind === "join");

@@ -58,7 +58,8 @@ export function* overview(dashboard: DashboardContext): Sliced<object> {
   const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
-  // Reasons that concern the whole deployment. Placement rules can cause a permanent imbalance, which only `plan` shows.
+  // Collect the reasons for the planner's inaction that concern the whole deployment. Imbalances are left out, because
+  // placement rules can make them permanent. Only the `plan` command shows them.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
     .map(({ waits }) => waitsText(waits));
@@ -103,7 +104,7 @@ function allShards({ view, plan }: DashboardContext): ShardCell[] {
 
 const GRAVE: ReadonlySet<string> = new Set(["quorumLost", "noLeader", "inconsistent"]);
 
-/** With very many shards, only those with problems get a cell, the worst first. */
+/** Returns cells only for the shards with problems, the worst first. Used if there are too many shards to show all. */
 function worstShards({ view, plan }: DashboardContext): ShardCell[] {
   const grave: ShardStatus[] = [];
   const others: ShardStatus[] = [];

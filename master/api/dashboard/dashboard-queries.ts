@@ -1,6 +1,7 @@
 /**
  * Dashboard queries. A query is a path with parameters, and the leading master answers it as JSON. Every answer has a
- * limited size, whatever the size of the deployment, and is computed in slices, so that it does not block the planner.
+ * limited size, whatever the size of the deployment, and is computed in short steps that yield to the
+ * event loop, so that it does not block the planner.
  *
  *   overview                                   hosts as cells, shards with problems, open operations, latest events
  *   hosts?state=&search=&after=                rows of hosts, without the first `after` ones
@@ -9,7 +10,7 @@
  *   shards?state=&search=&host=&after=&limit=  rows of shards with ids above `after`
  *   shards?sort=writes|reads|size&…            the shards with the highest load or size
  *   shard/<id>                                 one shard: output of `shard show` and `plan --shard`, and its history
- *   keyspaces?name=                            all keyspaces in short, and the objects, runs and open work of one
+ *   keyspaces?name=                            a summary of all keyspaces, and the details of the named one
  *   settings                                   limits and times of repair and balancing
  *   operations                                 open and recently finished operations
  *   events                                     the latest events
@@ -33,7 +34,10 @@ const EVENTS_MAX = 300;
 const NAMES_MAX = 2_000;
 const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
 
-/** Resolves to JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not found. */
+/**
+ * Answers a dashboard query with JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not
+ * found.
+ */
 export async function look(dashboard: DashboardContext, question: string): Promise<string> {
   if (question.length > QUESTION_LENGTH_MAX || !URL.canParse(question, "look:/")) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected a path of at most ${QUESTION_LENGTH_MAX} characters`);
@@ -101,7 +105,7 @@ interface Setting {
   readonly unit: "" | "ms";
 }
 
-/** Dashboard query about the limits and times that the masters use for repair and balancing at the moment. */
+/** Returns the limits and durations that the masters currently use for repair and balancing. */
 function settingsShown({ db, config }: PlanView): readonly Setting[] {
   const { repairsMax, repairsPerHostMax } = db.limits;
   const { movesMax, movesPerHostMax, transfersMax, calmMs, coolMs, timing } = config;

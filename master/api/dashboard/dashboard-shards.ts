@@ -1,6 +1,6 @@
 /**
  * Dashboard queries about shards: pages of rows, and single shards. A query visits each of up to 300,000 shards at most
- * once, in slices.
+ * once, and yields regularly so that it does not block the event loop.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -44,7 +44,7 @@ interface Wanted extends Filter {
   readonly limit: number;
 }
 
-/** `params` contains the fields of Wanted. */
+/** Returns one page of the shard table. `params` contains the fields of `Wanted`. */
 export function* shardPage(leading: LeaderState, params: URLSearchParams): Sliced<object> {
   const text = (name: string): string => params.get(name) ?? "";
   const limit = wholeNumber("limit", text("limit") || String(LIMIT));
@@ -62,7 +62,10 @@ function sortOf(word: string): ShardSort | undefined {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `sort is ${JSON.stringify(word)}, expected writes, reads or size`);
 }
 
-/** The first matching shards in the wanted order, the number of all matches, and the number of those up to `after`. */
+/**
+ * Returns the first `limit` matching shards in the requested order. `found` counts all matches, and `before` counts the
+ * matches whose ids are at most `after`.
+ */
 export function* selectShards(leading: LeaderState, wanted: Wanted) {
   const { view, plan } = leading;
   const first = new First(wanted.limit);
@@ -151,7 +154,7 @@ class First {
   }
 }
 
-/** Throws DL_ERR_SHARD_NOT_FOUND. */
+/** Returns the details of one shard, with its planned actions, operations and events. Throws DL_ERR_SHARD_NOT_FOUND. */
 export function getShardPanel(leading: LeaderState, shardId: ShardId) {
   const { view, plan } = leading;
   const subject = `shard:${shardId}`;

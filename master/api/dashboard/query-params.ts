@@ -1,7 +1,7 @@
 /** Parsing of query parameters. */
 import { OpError } from "../../../shared/errors.js";
 
-/** Throws DL_ERR_INVALID_ARGUMENT if the text is not a safe non-negative integer. */
+/** Parses a query parameter. Throws DL_ERR_INVALID_ARGUMENT if the text is not a safe non-negative integer. */
 export function wholeNumber(what: string, text: string): number {
   const value = Number(text);
   if (/^\d{1,16}$/.test(text) && Number.isSafeInteger(value)) return value;

@@ -2,8 +2,8 @@
  * On the leading master, asks the operator's planner module once per report interval and gives its answer to the leader
  * loop.
  *
- * Invariants: the loop never waits for the module. An answer counts only under the leadership that asked for it, and
- * only until the module fails. A series of failures is one event.
+ * Invariants: the loop never waits for the module. An answer is valid only in the term in which it was requested, and
+ * only until the module fails. Consecutive failures are recorded as a single event.
  */
 
 import {
@@ -25,7 +25,10 @@ import { hostList } from "../../views/views.js";
 import { checkAnswer } from "./check-answer.js";
 
 export interface PlannerRunner {
-  /** One call at a time. The result is not checked, and may never come. */
+  /**
+   * Calls the planner module. Only one call may be in flight. The result is not validated, and the promise may never
+   * settle.
+   */
   ask(input: PlannerInput): Promise<unknown>;
   /** Ends the module, whatever it is doing. The next call loads it again. */
   stop(): void;
@@ -38,13 +41,16 @@ const NOTHING: PlannerAnswer = { placements: [], problem: "" };
 export class PlannerRounds {
   readonly #master: Master;
   readonly #runner: PlannerRunner | undefined;
-  /** The next round, or the deadline of the current one. */
+  /** Timer for the next call of the planner module, or for the deadline of the current call. */
   #timer: TimerHandle | undefined;
   #closed = false;
   /** Cache of the shards that the planner module places; valid for this revision of shard 0. */
   #chosen: { readonly revision: number; readonly shards: readonly ShardRecord[] } = { revision: -1, shards: [] };
 
-  /** Without a runner it only reports shards that need one. */
+  /**
+   * If `runner` is undefined, no planner module is configured. This class then only reports a problem if some shards
+   * need the module.
+   */
   constructor(master: Master, runner: PlannerRunner | undefined) {
     this.#master = master;
     this.#runner = runner;
