@@ -1,4 +1,4 @@
-/** The calls of one backup to the hosts: chooses a replica for each, and keeps the connections to each host. */
+/** Makes the calls to hosts that one backup needs. Chooses a replica for each call, and caches the connections. */
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { ExportClient } from "../../shared/client/hosts/export-client.js";
@@ -11,17 +11,18 @@ import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { CutPort, Pin } from "./keyspace-cut.js";
 
-/** Limit of the wait for each piece of an export. */
+/** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
 /**
- * The fraction of a hold's duration that one call may take. A step gets a third of it, so it can try three replicas.
+ * Timeout of one call, as a fraction of `holdMs`, the time for which shards block incoming messages during a backup
+ * (keyspace-cut.ts). Each step of that protocol gets a third of `holdMs`, so it can try three replicas.
  */
 const ATTEMPT_SHARE = 1 / 10;
 
-/** A state of a shard on one host. */
+/** A host from which the state of one shard can be exported. */
 export interface Source {
   readonly hostId: HostId;
-  /** The description of the export as JSON, then its snapshot. */
+  /** Yields the description of the export as JSON, and then the bytes of its snapshot. */
   stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
 }
 
@@ -41,7 +42,7 @@ export class BackupHosts {
     this.#signal = signal;
   }
 
-  /** A source for the state that the shard has at the time of the export. Throws if no replica runs. */
+  /** Returns a source that exports the state that the shard has when the export starts. Throws if no replica runs. */
   present(shardId: ShardId, avoided: readonly HostId[]): Source {
     const { hostId, exports } = this.#choose(shardId, 0, avoided);
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
@@ -56,7 +57,10 @@ export class BackupHosts {
     );
   }
 
-  /** Ends with the backup, and if the host stays silent, because no other backup can run meanwhile. */
+  /**
+   * Streams an export from a host. Aborts if the backup is aborted, or if the host sends nothing for `EXPORT_MS`,
+   * because a stalled export would block all other backups.
+   */
   async *#stream(exports: ExportClient, shardId: ShardId, pinnedIndex: Index) {
     this.#signal.throwIfAborted();
     const silent = new AbortController();
@@ -80,7 +84,7 @@ export class BackupHosts {
     if (silent.signal.aborted) throw new OpError("DL_ERR_TIMEOUT", `the host has sent nothing for ${EXPORT_MS} ms`);
   }
 
-  /** True if a host that is not one of these runs a replica with data. */
+  /** True if a host outside `hostIds` runs a replica of the shard that has data. */
   hasOther(shardId: ShardId, hostIds: readonly HostId[]): boolean {
     return this.#running(shardId).some(({ hostId }) => !hostIds.includes(hostId));
   }
@@ -90,7 +94,7 @@ export class BackupHosts {
     await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
   }
 
-  /** The first page of keys of each type of objects. */
+  /** Returns a sample of the shard's object keys: the first page of keys of each object type. */
   async someKeys(shardId: ShardId, timeoutMs: number): Promise<string[]> {
     const { client } = this.#choose(shardId, 0);
     const operate = operateWith((call) => client.callObject(call, { timeoutMs }));
@@ -122,8 +126,9 @@ export class BackupHosts {
   }
 
   /**
-   * The first attempt goes to the member with the highest applied index, among equals a follower. Later ones take the
-   * members in turn, in an order that does not change with each report.
+   * Chooses the replica for an attempt. The first attempt goes to the replica with the highest applied index,
+   * preferring a follower in a tie. Later attempts cycle through the replicas by id, so that the order does not change
+   * with each report.
    */
   #choose(shardId: ShardId, attempt: number, avoided: readonly HostId[] = []) {
     this.#signal.throwIfAborted();

@@ -1,6 +1,7 @@
 /**
- * The backups of the leading master, as operations that continue without their callers. One runs at a time. The master
- * remembers the latest ones in memory. The durable records are in their directories and in shard 0 (backup-results.ts).
+ * Runs the backups of the leading master. A backup continues even if its caller disconnects, and only one backup runs
+ * at a time. The master remembers the latest backups in memory. The durable records are in the backups' directories and
+ * in shard 0 (backup-results.ts).
  */
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
@@ -27,13 +28,13 @@ const SETTLE_MS = 1_000;
 export interface BackupOperation {
   /** Start time of the backup, which is also the name of the backup's directory. */
   readonly id: string;
-  /** "" for a download. */
+  /** The directory that stores the backup; "" if the backup is streamed to the caller as a download. */
   readonly directory: string;
   readonly mastersOnly: boolean;
-  /** Shards that are saved or have failed, and all shards. */
+  /** `done` counts the shards that are saved or have failed, and `total` counts all shards of the backup. */
   readonly progress: { done: number; total: number };
   readonly ended: Promise<BackupResult>;
-  /** Undefined while it runs. */
+  /** Undefined while the backup is running. */
   outcome: { readonly result: BackupResult } | { readonly error: unknown } | undefined;
 }
 
@@ -58,7 +59,7 @@ export class BackupOperations {
     this.#results = new BackupResults(parts.env, parts.store);
   }
 
-  /** The backups of all shards, whichever master has made them. */
+  /** The history of full backups (those of all shards), whichever master has made them. */
   get history(): BackupHistory {
     return this.#results.history;
   }
@@ -80,12 +81,12 @@ export class BackupOperations {
     return this.running !== undefined || this.history.running !== undefined;
   }
 
-  /** Oldest first. */
+  /** The latest backups of this master, oldest first. */
   get recent(): readonly BackupOperation[] {
     return this.#recent;
   }
 
-  /** Like `begin`, and throws DL_ERR_INVALID_ARGUMENT. */
+  /** Starts a backup into a directory. Throws like `begin`, and DL_ERR_INVALID_ARGUMENT for a relative path. */
   beginInDirectory({ directory, isBackupDir, keep, mastersOnly }: BackupOptions): BackupOperation {
     if (!path.isAbsolute(directory)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${directory}, expected an absolute path`);
@@ -96,14 +97,17 @@ export class BackupOperations {
     return this.begin(mastersOnly, (id) => directoryTarget(env, base, { id, keep, elsewhere }));
   }
 
-  /** `targetOf` gets the id. Throws DL_ERR_NOT_LEADER or DL_ERR_SYSTEM_BUSY. */
+  /**
+   * Starts a backup. `targetOf` creates its destination from its id. Throws DL_ERR_NOT_LEADER or DL_ERR_SYSTEM_BUSY.
+   */
   begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget): BackupOperation {
     const context = this.#context();
     const { running } = this;
     if (running !== undefined)
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
     const startedAtMs = Math.floor(context.env.wallClockMs());
-    // Retention sorts runs by their names, so a run whose name is a future time would displace newer ones.
+    // A backup is named after its start time, and retention sorts backups by name. So the clock is checked: a backup
+    // with a name in the future would displace newer backups.
     const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
     const id = runName(this.#lastMs);
@@ -112,7 +116,8 @@ export class BackupOperations {
     const { directory } = target;
     const masterId = context.store.replicaId;
     const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
-    // Recorded after shard 0 is exported, so that masters rebuilt from this backup do not consider it interrupted.
+    // The start of the backup is recorded only after shard 0 is exported. Otherwise masters that are rebuilt from this
+    // backup would consider it interrupted.
     const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
     const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {
       await this.#record(record, mastersOnly, outcome);
@@ -153,8 +158,8 @@ export class BackupOperations {
   }
 
   /**
-   * Called on the leader in each cycle. Records the results that shard 0 lacks, such as the end of a backup whose
-   * master is gone.
+   * Records the backup results that shard 0 lacks, such as the failure of a backup whose master has stopped. The leader
+   * calls this in each cycle of its loop.
    */
   settle(): void {
     const { env } = this.#parts;
@@ -218,8 +223,9 @@ function textOf({ failed, entries, warnings }: BackupResult): { readonly text: s
 }
 
 /**
- * The backups in the `backupDir` of the other masters, for retention. Each master collects backups while it leads, so
- * the newest ones may be anywhere. A master that does not answer keeps its backups, and they do not count.
+ * Lists the backups in the `backupDir` of the other masters, so that retention can count and remove them. Each master
+ * stores the backups that it makes while it leads, so the newest backups may be on any master. The backups of a master
+ * that does not answer are neither counted nor removed.
  */
 async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<StoredRun[]> {
   const warn = ({ replicaId }: MasterState, error: unknown): void =>

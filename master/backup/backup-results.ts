@@ -1,8 +1,8 @@
 /**
- * Records the results of backups of all shards in shard 0 (master/db/state/backups.ts).
+ * Records in shard 0 the results of full backups, which cover all shards (master/db/state/backups.ts).
  *
- * Invariant: a result that shard 0 has not accepted, below feature level 4 or for lack of a quorum, still counts on
- * this master, and is proposed again.
+ * Invariant: if shard 0 has not accepted a result, because the feature level is below 4 or there is no quorum, this
+ * master still includes the result in its history, and proposes it again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -12,7 +12,7 @@ import type { Store } from "../members/index.js";
 export class BackupResults {
   readonly #env: Env;
   readonly #store: Store;
-  /** Oldest first. */
+  /** Results that shard 0 has not accepted yet, oldest first. */
   #pending: readonly BackupRecord[] = [];
   #proposing: Promise<void> = Promise.resolve();
 
@@ -27,7 +27,7 @@ export class BackupResults {
     return this.#pending.reduce(apply, this.#store.view().backups);
   }
 
-  /** True if there are results that shard 0 lacks and can take. */
+  /** True if there are pending results, and the feature level allows shard 0 to store them. */
   get hasPending(): boolean {
     return this.#pending.length > 0 && supports(this.#store, "recordBackup");
   }

@@ -1,8 +1,10 @@
 /**
- * The runs in a backup directory: their names, their manifests, and the removal of old ones.
+ * Manages the backups in a backup directory: their names, their manifests, and the removal of old backups. The code
+ * calls one stored backup a "run".
  *
- * Invariant: a run is removed only if enough newer runs replace it. A run of shard 0 alone never replaces one with
- * other shards. An incomplete run replaces only an incomplete one, and only for the shards that it contains.
+ * Invariant: a backup is removed only if enough newer backups replace it. A backup of shard 0 alone never replaces a
+ * backup that has other shards. An incomplete backup replaces only another incomplete backup, and only for the shards
+ * that it contains.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -20,22 +22,25 @@ export interface BackupEntry {
 }
 
 export interface Manifest {
-  /** Name of the backup's directory. A download has no directory on the master, so this is its only record. */
+  /**
+   * Name of the backup's directory. A downloaded backup has no directory on the master, so only this field records the
+   * name.
+   */
   readonly id?: string;
   readonly deploymentId: number;
   readonly mastersOnly: boolean;
   readonly failed: number;
   readonly entries: readonly BackupEntry[];
-  /** Keyspaces whose exports fit together: each message between their objects is in them once. */
+  /** Keyspaces whose shards were exported consistently: no message between their objects is lost or duplicated. */
   readonly consistent: readonly string[];
   readonly warnings: readonly string[];
-  /** Shards that had been split. Absent if there are none. */
+  /** Shards that had been retired by a split before the backup. Absent if there are none. */
   readonly retired?: readonly ShardId[];
 }
 
-/** What a manifest of any version says about its run. */
+/** The contents of a backup's manifest, normalized across all versions of the manifest format. */
 export interface RunSummary {
-  /** "" before version 0.3. */
+  /** The backup's id; "" in a manifest written before version 0.3. */
   readonly id: string;
   readonly deploymentId: number;
   readonly entries: readonly BackupEntry[];
@@ -48,11 +53,11 @@ export interface RunSummary {
 }
 
 export const MANIFEST = "backup.json";
-/** The file that lists what a run should contain. It exists until the manifest is written. */
+/** The file that says how many shards a backup should contain. It exists until the manifest is written. */
 export const STARTED = "started.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
-/** For example 2026-11-28T03-00-00-000Z. Names sort by time. */
+/** Formats a time as the name of a backup, for example 2026-11-28T03-00-00-000Z. Names sort by time. */
 export function runName(ms: number): string {
   const format = new Intl.DateTimeFormat("sv-SE", { timeZone: "UTC", dateStyle: "short", timeStyle: "medium" });
   const seconds = format.format(ms).replace(" ", "T").replaceAll(":", "-");
@@ -76,7 +81,7 @@ export async function writeManifestText(files: Files, directory: string, text: s
   await files.remove(path.join(directory, STARTED));
 }
 
-/** What a run is about to save. Shard 0 counts. */
+/** What a backup is about to save. The count of `shards` includes shard 0. */
 export interface RunPlan {
   readonly shards: number;
   readonly mastersOnly: boolean;
@@ -86,7 +91,7 @@ export function writeStarted(files: Files, directory: string, { shards, mastersO
   return writeText(files, directory, STARTED, `${JSON.stringify({ shards, mastersOnly })}\n`);
 }
 
-/** Undefined for a run of a version before 0.4. */
+/** Reads the `STARTED` file. Returns undefined if it is unreadable or missing, as in backups before version 0.4. */
 async function readStarted(files: Files, directory: string): Promise<RunPlan | undefined> {
   try {
     const bytes = await readWhole(files, path.join(directory, STARTED));
@@ -109,7 +114,7 @@ async function writeText(files: Files, directory: string, name: string, text: st
   await files.syncDirectory(directory);
 }
 
-/** Undefined if the run has no readable manifest: it was interrupted, or is in progress. */
+/** Returns undefined if the backup has no readable manifest: it was interrupted, or is in progress. */
 export async function readManifest(files: Files, directory: string): Promise<RunSummary | undefined> {
   const bytes = await readWhole(files, path.join(directory, MANIFEST)).catch(() => undefined);
   return bytes && parseManifest(new TextDecoder().decode(bytes));
@@ -128,7 +133,7 @@ export function parseManifest(text: string): RunSummary | undefined {
   if (!Array.isArray(fields["entries"])) return undefined;
   const entries = fields["entries"].flatMap(entryOf);
   const shardIds = entries.map(({ shardId }) => shardId);
-  // Versions 0.1 and 0.2 do not record the option.
+  // Manifests of versions 0.1 and 0.2 lack `mastersOnly`, so it is inferred from the shard ids.
   const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD);
   const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter((one) => typeof one === "string") : []);
   return {
@@ -152,14 +157,16 @@ function entryOf(entry: unknown): BackupEntry[] {
   return [{ shardId, hostId: text(hostId), ...found, error: text(error) }];
 }
 
-/** One stored backup. `state` is "complete", "failed" or "interrupted"; no export was read for it. */
+/**
+ * One stored backup. `state` is "complete", "failed" or "interrupted", and is determined without reading any export.
+ */
 export interface ListedRun {
   readonly id: string;
   readonly directory: string;
   readonly state: string;
   readonly mastersOnly: boolean;
   readonly saved: number;
-  /** 0 if an interrupted run does not say how many it should have. */
+  /** Number of shards that the backup should have; 0 if an interrupted backup has not recorded it. */
   readonly shards: number;
 }
 
@@ -179,26 +186,26 @@ export async function listRuns(files: Files, directory: string, depth = 2): Prom
   }
   const runs: ListedRun[] = [];
   for (const below of depth === 0 ? [] : names) {
-    // A file, or a directory of somebody else.
+    // Ignore errors: the entry may be a plain file, or a directory that belongs to somebody else.
     runs.push(...(await listRuns(files, path.join(directory, below), depth - 1).catch(() => [])));
   }
   return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** The run that has just been made. */
+/** The backup that has just been made. */
 export interface NewRun {
   readonly name: string;
   readonly mastersOnly: boolean;
-  /** Number of runs of its kind to keep, including itself. */
+  /** Number of backups of the same kind (full, or masters only) to keep, including this backup. */
   readonly keep: number;
 }
 
-/** A run that retention counts, and may remove. Several masters may have a run of one name. */
+/** A backup that retention counts, and may remove. Several masters may store a backup with the same name. */
 export interface StoredRun {
   readonly name: string;
   readonly mastersOnly: boolean;
   readonly complete: boolean;
-  /** Resolves to false if it is still there. */
+  /** Removes the backup. Resolves to false if the removal has failed. */
   remove(): Promise<boolean>;
 }
 
@@ -207,8 +214,9 @@ export function isRunName(name: string): boolean {
 }
 
 /**
- * After a complete run: removes what is older than the runs to keep, here and `elsewhere`, and returns the names. The
- * new run counts as the newest whatever its name is, because the clock may have been set back.
+ * Applies retention after a complete backup. Removes the backups that are older than those to keep, both in `base` and
+ * on other masters (`elsewhere`), and returns their names. The new backup counts as the newest whatever its name is,
+ * because the clock may have been set back.
  */
 export async function prune(
   files: Files,
@@ -232,8 +240,9 @@ export async function prune(
 }
 
 /**
- * After a failed run: removes the incomplete runs beyond the number to keep, so that a lasting failure does not fill
- * the disk. A run stays if it has the newest export of a shard, or the newest one without an error.
+ * Applies retention after a failed backup. Removes the incomplete backups beyond the number to keep, so that a lasting
+ * failure does not fill the disk. A backup stays if it has the newest export of a shard, or a shard's newest export
+ * without an error.
  */
 export async function pruneIncomplete(files: Files, base: string, made: NewRun): Promise<string[]> {
   const runs = (await runsIn(files, base)).reverse();
@@ -260,8 +269,8 @@ export async function pruneIncomplete(files: Files, base: string, made: NewRun):
 }
 
 /**
- * Oldest first. `present` are the names of a run's exports, and `intact` those that its manifest lists without an
- * error.
+ * Lists the backups in `base`, oldest first. `present` has the names of a backup's exports, and `intact` has those that
+ * its manifest lists without an error.
  */
 async function runsIn(files: Files, base: string) {
   const runs: (StoredRun & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];
@@ -273,7 +282,7 @@ async function runsIn(files: Files, base: string) {
     const hasData = [...names].some((one) => /^shard-[1-9]/.test(one));
     const mastersOnly = (manifest ?? (await readStarted(files, directory)))?.mastersOnly ?? !hasData;
     const saved = (manifest?.entries ?? []).filter(({ error }) => error === "").map((e) => exportName(e.shardId));
-    // A removal that was interrupted may have left the manifest.
+    // Check that the exports still exist, because an interrupted removal may have left the manifest behind.
     const intact = saved.filter((one) => names.has(one));
     const complete = manifest?.failed === false && intact.length === manifest.entries.length;
     runs.push({ name, mastersOnly, complete, present, intact, remove: () => files.remove(directory).then(() => true) });

@@ -1,7 +1,7 @@
 /**
- * Prevents a backup and a split from overlapping. A backup has the ranges of each keyspace in its export of shard 0, so
- * no range may change while the other shards are exported. Masters that are rebuilt from a state with an open split
- * would abort a split that may have been published since.
+ * Prevents a backup and a split from overlapping. A backup has the slot ranges of each keyspace in its export of shard
+ * 0, so no range may change while the other shards are exported. Also, masters that are rebuilt from a backup with an
+ * unfinished split would abort that split, although its new ranges may have been published since.
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -13,7 +13,7 @@ const POLL_MS = 50;
 
 type Splits = Pick<MasterView, "splits">;
 
-/** Resolves when no split is open, or at `untilMs`. Masters begin none while a backup runs. */
+/** Resolves when no split is in progress, or at `untilMs`. The masters start no new split while a backup runs. */
 export async function untilUnsplit(
   { env, signal }: { readonly env: Pick<Env, "now" | "timers">; readonly signal: AbortSignal },
   db: () => Splits,
@@ -25,13 +25,16 @@ export async function untilUnsplit(
   }
 }
 
-/** The splits that were open at any time between two states. */
+/** Returns the splits that were in progress at any time between two states of shard 0. */
 export function splitsBetween(before: Splits, after: Splits): SplitRecord[] {
   const hasBegun = ({ shardId, splitId }: SplitRecord): boolean => before.splits.get(shardId)?.splitId !== splitId;
   return [...[...before.splits.values()].filter(isSplitOpen), ...[...after.splits.values()].filter(hasBegun)];
 }
 
-/** Fails the exports that these splits make unusable: the exports of shard 0, of the parents and of the children. */
+/**
+ * Returns the entry, marked as failed if one of these splits makes its export unusable. That applies to the exports of
+ * shard 0, of a shard that was being split, and of its children.
+ */
 export function spoiledBy(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
   const isPart = ({ shardId, children }: SplitRecord): boolean =>
     [MASTER_SHARD, shardId, ...children.map((child) => child.shardId)].includes(entry.shardId);

@@ -22,14 +22,14 @@ import {
 import { checkExport } from "./restore-test.js";
 
 export interface BackupTarget {
-  /** "" for a download. */
+  /** The directory that stores the backup; "" if the backup is streamed to the caller as a download. */
   readonly directory: string;
   /** Number of shards that are saved at the same time. */
   readonly atOnce: number;
   begin(plan: RunPlan): Promise<void>;
   /** Saves and checks one shard, replacing an earlier attempt. */
   save(shardId: ShardId, source: Source): Promise<Index>;
-  /** Resolves to the older backups that it has removed. */
+  /** Writes the manifest, and resolves to the names of the older backups that retention has removed. */
   finish(manifest: Manifest): Promise<readonly string[]>;
   /** Throws if the receiver of the backup has gone away. */
   checkWanted(): void;
@@ -38,11 +38,14 @@ export interface BackupTarget {
 export interface DirectoryRun {
   readonly id: string;
   readonly keep: number;
-  /** Lists the runs on other masters that count among those to keep. */
+  /** Lists the backups on other masters that count towards `keep`. */
   readonly elsewhere?: (() => Promise<readonly StoredRun[]>) | undefined;
 }
 
-/** `base` has the backups of the deployment. The master collects the exports there, so hosts need no access to it. */
+/**
+ * Returns a target that stores the backup under `base`, the directory with this deployment's backups. The master
+ * fetches the exports and writes them there, so hosts need no access to the directory.
+ */
 export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }: DirectoryRun): BackupTarget {
   const files = createRealFiles();
   const directory = path.join(base, id);
@@ -74,7 +77,7 @@ export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }:
     async finish(manifest) {
       const made = { name: id, mastersOnly: manifest.mastersOnly, keep };
       await writeManifest(files, directory, manifest).catch(async (error: unknown) => {
-        // Earlier failures may be what has filled the disk.
+        // The disk may be full of earlier failed backups, so remove those before giving up.
         await pruneIncomplete(files, base, made);
         throw error;
       });

@@ -1,7 +1,7 @@
 /**
- * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports shard
- * 0. A host with a replica, preferably a follower, exports each other shard. The shards of a keyspace of objects are
- * exported from states that fit together (keyspace-cut.ts).
+ * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports
+ * shard 0. A host with a replica, preferably a follower, exports each other shard. The shards of a keyspace of objects
+ * are exported from a consistent cut, in which no message between them is lost or duplicated (keyspace-cut.ts).
  *
  *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
  *                                     /started.json          until the end: how many shards it should have
@@ -35,7 +35,7 @@ export interface BackupOptions {
    * towards the number to keep.
    */
   readonly isBackupDir?: boolean;
-  /** Number of complete runs of this kind to keep, including this one. */
+  /** Number of complete backups of the same kind (full, or masters only) to keep, including this backup. */
   readonly keep: number;
   /** Back up shard 0 only. */
   readonly mastersOnly: boolean;
@@ -45,7 +45,7 @@ export interface BackupResult {
   readonly directory: string;
   readonly entries: readonly BackupEntry[];
   readonly failed: number;
-  /** Older runs that were removed. */
+  /** Names of the older backups that retention has removed. */
   readonly pruned: readonly string[];
   /** What a restore may get wrong, although the backup has not failed. */
   readonly warnings: readonly string[];
@@ -65,7 +65,7 @@ export interface BackupJob {
   readonly id: string;
   readonly mastersOnly: boolean;
   readonly target: BackupTarget;
-  /** The backup updates it. */
+  /** Counts of shards, which `runBackup` updates as it proceeds. */
   readonly progress: { done: number; total: number };
   /** Called when shard 0 has been exported, so anything that this callback commits is not in the backup. */
   readonly onMastersSaved: () => void;
@@ -78,13 +78,19 @@ interface Run extends BackupContext, BackupJob {
   readonly tried: Set<ShardId>;
 }
 
-/** How often a shard is exported, or a keyspace is cut, if a host fails during the export. */
+/** Maximum number of attempts to export a shard or a whole keyspace, if hosts fail during the export. */
 const ATTEMPTS = 3;
-/** How long an attempt waits for a replica that is saving another snapshot or for a split, and how often it asks. */
+/**
+ * `BUSY_MS` is how long an attempt waits for a split to end, or for a replica that is saving another snapshot.
+ * `BUSY_POLL_MS` is how often it retries such a replica.
+ */
 const BUSY_MS = 60_000;
 const BUSY_POLL_MS = 250;
 
-/** The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is interrupted. */
+/**
+ * Makes one backup. The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is
+ * interrupted.
+ */
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
   const { id, mastersOnly, target, progress } = job;
   const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
@@ -99,7 +105,8 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     warnings.push(
       `${counted(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
     );
-  // A retired shard is saved like any other. It has no objects, but clients with old routes still call it.
+  // A shard that a split has retired is saved like any other. It has no objects, but clients with outdated routes still
+  // call it.
   const retired = [...single].filter((shardId) => retirementOf(db, shardId) !== undefined);
   const exported = [entry];
   try {
@@ -123,7 +130,10 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   return { directory: target.directory, entries, failed, pruned, warnings };
 }
 
-/** Makes a backup of shard 0 and of one shard, as the replica on this host has it. Rejects if either export fails. */
+/**
+ * Makes a backup that contains shard 0 and the state of one replica, the replica of `shardId` on `hostId`. Rejects if
+ * either export fails.
+ */
 export async function backUpReplica(
   context: BackupContext,
   target: BackupTarget,
@@ -211,7 +221,10 @@ async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Pr
   }
 }
 
-/** Waits while the replica is busy: it saves one snapshot at a time, and may be the only replica of its shard. */
+/**
+ * Saves an export, and retries while the replica is busy. A replica saves one snapshot at a time, and the shard may
+ * have no other replica to use instead.
+ */
 async function saveWhenFree(
   { env, target, signal }: Pick<Run, "env" | "target" | "signal">,
   shardId: ShardId,
@@ -231,9 +244,10 @@ async function saveWhenFree(
 }
 
 /**
- * A pin is lost with its host, and a later state of that shard would be inconsistent with the others. So the whole
- * keyspace is cut again. Shards that cannot be pinned together are still exported, because their data is better than
- * none.
+ * Exports all shards of a keyspace from a consistent cut: a set of pinned states (keyspace-cut.ts). A pinned state is
+ * lost if its host fails, and a later state of that shard would be inconsistent with the others. So the whole keyspace
+ * is then pinned again. Shards that cannot be pinned together are still exported, because inconsistent data is better
+ * than none.
  */
 async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;

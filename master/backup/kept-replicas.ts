@@ -1,6 +1,7 @@
 /**
- * Keeps the state of replicas that a scrub is about to replace. The majority may be the wrong side, for example after a
- * repair has copied a leader that had diverged. The leading master stores each replica as a backup of its shard, which
+ * Keeps the state of replicas that a scrub is about to replace because they differ from the majority. The majority may
+ * be wrong, for example after a repair has copied a leader that had diverged.
+ * The leading master stores each replica as a backup of its shard, which
  * `restore --as` reads:
  *
  *   <data directory of the master>/diverged/<time>-shard-<id>-replica-<id>/
@@ -25,13 +26,16 @@ export interface KeptReplicasOptions extends Pick<BackupContext, "env" | "store"
   readonly view: () => PlanView | undefined;
   readonly files: Files;
   readonly dataDir: string;
-  /** Names this master in the event. */
+  /** Identifies this master in the event that tells the operator where the data is kept. */
   readonly raftAddress: string;
 }
 
 type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
 
-/** Disk space that stays free for the master's own log and for a host on the same disk. The smaller amount applies. */
+/**
+ * Disk space that must stay free for the master's Raft log and for a host on the same disk: `bytes`, or `share` of the
+ * disk's size, whichever is smaller.
+ */
 const SPARED = { bytes: 2 ** 30, share: 0.1 };
 const CHECK_EVERY_BYTES = 4 * 2 ** 20;
 
@@ -43,7 +47,10 @@ export class KeptReplicas {
     this.#options = options;
   }
 
-  /** Stores the replicas, and then commits the command with their place in its reason. Rejects if either fails. */
+  /**
+   * Backs up the replicas, and then commits the quarantine command, with the backups' directories added to its reason.
+   * Rejects if either step fails.
+   */
   async quarantine(command: Quarantine): Promise<number> {
     const { store, raftAddress } = this.#options;
     const directories: string[] = [];
@@ -58,7 +65,8 @@ export class KeptReplicas {
       const place = `their data is kept on master ${raftAddress} in ${directories.join(" and ")}`;
       return await store.commit({ ...command, reason: `${place}; ${command.reason}` });
     } catch (error) {
-      // A command whose outcome is unknown may still be applied.
+      // Delete the backups only if the quarantine has certainly not happened. A command whose outcome is unknown may
+      // still be applied.
       if (!isProposed || (isOpError(error) && error.outcome === "rejected")) {
         for (const directory of directories) await this.#discard(directory);
       }
@@ -86,7 +94,7 @@ export class KeptReplicas {
     }
   }
 
-  /** Never rejects, so that it hides no earlier error. */
+  /** Removes a backup directory. Never rejects, so that it does not hide the error that led to the removal. */
   async #discard(directory: string): Promise<void> {
     const { files, env } = this.#options;
     await files.remove(directory).catch((error: unknown) => {
@@ -104,7 +112,10 @@ export class KeptReplicas {
     };
   }
 
-  /** The disk of a master may be much smaller than a shard. */
+  /**
+   * Passes an export through, and throws DL_ERR_DISK_FULL if free space runs low. The disk of a master may be much
+   * smaller than a shard.
+   */
   async *#bounded(source: Source): ReturnType<Source["stream"]> {
     const { files, dataDir } = this.#options;
     let uncheckedBytes = CHECK_EVERY_BYTES;

@@ -1,15 +1,18 @@
 /**
- * Pins the states of all shards of a keyspace so that they are consistent: each message between objects is either still
- * with its sender or has arrived, and none has arrived that was not sent.
+ * Takes a consistent cut of a keyspace for a backup. It pins a state of each shard, that is, retains that state for a
+ * later export. In the pinned states, each message between objects is either still with its sender or has arrived, and
+ * no message has arrived that was not sent.
  *
- * Every shard commits a hold, during which it accepts no messages from other shards. Commands continue, and the
- * messages that they send wait in the outboxes. Then each state is pinned, and then the holds are released.
+ * First every shard commits a "hold", during which it accepts no messages from other shards. (This is unrelated to
+ * `shard hold`.) Commands continue, and the messages that they send wait in the outboxes. Then each state is pinned,
+ * and then the holds are released.
  *
  * Invariants:
- * - No state is pinned before all shards hold. Otherwise a shard could still accept a message that its sender has sent
- *   after being pinned.
+ * - No state is pinned before all shards have committed their holds. Otherwise a shard could still accept a message
+ *   that its sender has sent after being pinned.
  * - No hold ends before all states are pinned. Otherwise a shard that is already pinned could accept a message, and its
- *   sender would be pinned without it. A hold also expires, in case this master dies; `release` reports if it has.
+ *   sender would be pinned without it. A hold also expires, in case this master dies. `release` reports whether it has
+ *   expired.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -21,17 +24,23 @@ export interface Pin {
   close(): unknown;
 }
 
-/** Each call is one attempt, which ends by itself. `attempt` counts from 0, so that repeats can go to other hosts. */
+/**
+ * The calls to shards that `cutKeyspace` needs. Each call is one attempt, and must have its own timeout. `attempt`
+ * counts from 0, so that retries can go to other hosts.
+ */
 export interface CutPort<P extends Pin> {
   hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;
-  /** The pinned state must include everything that was acknowledged before the call, also on a follower. */
+  /**
+   * Retains the shard's state for a later export. That state must include everything that was acknowledged before the
+   * call, even if a follower answers.
+   */
   pin(shardId: ShardId, attempt: number): Promise<P>;
-  /** Resolves to true if the hold has lasted until now. */
+  /** Lets the shard accept messages again. Resolves to true if it has blocked them without a gap until now. */
   release(shardId: ShardId, id: string, attempt: number): Promise<boolean>;
 }
 
 export type Cut<P> =
-  /** Shards that hold no objects have no pin. The caller closes the pins. */
+  /** Shards that contain no objects have no pin. The caller must close the pins. */
   | { readonly kind: "pinned"; readonly pins: ReadonlyMap<ShardId, P> }
   /** A shard does not use feature level 3 yet. */
   | { readonly kind: "unsupported" }
@@ -48,7 +57,10 @@ interface Step<T> {
   readonly failed: Map<ShardId, unknown>;
 }
 
-/** Holding may take the first third of `holdMs`, and pinning the second. */
+/**
+ * Pins a consistent state of all these shards. Each shard blocks incoming messages for at most `holdMs`. Making all
+ * shards block may take the first third of that time, and pinning may take the second third.
+ */
 export async function cutKeyspace<P extends Pin>(
   env: Clock & Pick<Env, "random">,
   port: CutPort<P>,
@@ -60,12 +72,13 @@ export async function cutKeyspace<P extends Pin>(
   const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
-  // A keyspace of another app needs no hold, so a silent shard does not fail it.
+  // If the keyspace's app has no objects, there are no messages to block. So a shard that did not answer is no failure.
   if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
   const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
   const toPin = notHeld.length === 0 ? ofObjects : [];
   const pinned = await onAll(env, toPin, beganMs + (holdMs * 2) / 3, (shardId, n) => port.pin(shardId, n));
-  // A hold that got no answer may still be in force. After a failure one attempt is enough, because holds also expire.
+  // Release all shards, because a `hold` call that got no answer may still have taken effect. If the cut has already
+  // failed, one attempt is enough, because holds also expire.
   const isWhole = pinned.done.size === ofObjects.length;
   const release = (shardId: ShardId, attempt: number) => port.release(shardId, id, attempt);
   const released = await onAll(env, ofObjects, isWhole ? beganMs + holdMs : 0, release);
@@ -81,7 +94,10 @@ export async function cutKeyspace<P extends Pin>(
   return isOld ? { kind: "unsupported" } : { kind: "failed", why };
 }
 
-/** Repeats `resume` for each shard until `withinMs` have passed. Shards that hold no objects need none. */
+/**
+ * Calls `resume` for each shard, and retries failed calls for up to `withinMs`. Shards without objects need no
+ * resuming, so their errors are ignored.
+ */
 export async function resumeShards(
   env: Clock,
   shardIds: readonly ShardId[],

@@ -8,7 +8,10 @@ export interface Linked {
   readonly shardIds: readonly ShardId[];
 }
 
-/** Masters know an app only by its name, so every app that is not built in may be one of objects. */
+/**
+ * Returns the keyspaces that have several shards and may contain objects. Masters know an app only by its name, so they
+ * assume that every app that is not built in has objects.
+ */
 export function linkedKeyspaces({ keyspaces, shards }: Pick<MasterView, "keyspaces" | "shards">): Linked[] {
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   return [...keyspaces.values()].flatMap(({ name, spec, ranges }) => {
