@@ -15,7 +15,7 @@ import { errorText, isOpError, OpError } from "../../shared/errors.js";
 
 export interface DashboardOptions {
   readonly env: Env;
-  /** Resolves to JSON, or undefined while this master starts. Rejects with OpError. */
+  /** Runs a dashboard query. Resolves to JSON, or to undefined while this master starts. Rejects with OpError. */
   readonly ask: (question: string) => Promise<string | undefined>;
   /** All masters known to this one, with the origins of their dashboards. Default: none. */
   readonly masters?: () => readonly MasterPage[];
@@ -75,8 +75,8 @@ const GUARDS = {
 };
 
 /**
- * Allows only scripts, styles and data from this server, and no embedding in frames. Pages may also check whether other
- * masters are alive.
+ * Returns the Content-Security-Policy. It allows only scripts, styles and data from this server, and no embedding in
+ * frames. Pages may also check whether other masters are alive.
  */
 function policy(masters: readonly MasterPage[]): string {
   const origins = masters.map(({ origin }) => origin).filter((origin) => PLAIN_ORIGIN.test(origin));
@@ -87,7 +87,10 @@ function policy(masters: readonly MasterPage[]): string {
   );
 }
 
-/** CSP cannot express IPv6 addresses, and other characters in a name could end the list. */
+/**
+ * Matches the origins that are safe to put into the Content-Security-Policy. CSP cannot express IPv6 addresses, and
+ * other characters in a host name could end the list of origins.
+ */
 const PLAIN_ORIGIN = /^http:\/\/[A-Za-z0-9._-]+:\d+$/;
 
 export function createDashboard({ env, ask, masters = () => [] }: DashboardOptions): Dashboard {
