@@ -1,7 +1,7 @@
 /**
- * Sends the leader transfers that the plan wants from hosts that receive no requests over NATS
- * (master/plan/repair/cut-off-leaders.ts) to their API ports. These requests need no fence: a late transfer only costs
- * the time of an election, and changes no member.
+ * Sends planned leader transfers to the API port of a host that does not receive requests over NATS
+ * (master/plan/repair/cut-off-leaders.ts). These requests need no protection against a former leading master: a late
+ * transfer only costs the time of an election, and changes no membership.
  */
 import type { ClientAccess } from "../../shared/access/index.js";
 import { HostClient } from "../../shared/client/index.js";
@@ -17,7 +17,7 @@ export interface LeaderTransfer {
   readonly replicaId: ReplicaId;
 }
 
-/** Must settle within `ASK_MS`. Rejects if a transfer has failed. */
+/** Asks a host to transfer leaderships. Must settle within `ASK_MS`. Rejects if a transfer has failed. */
 export type TransferLeaders = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
 
 export class ApiTransfers {
@@ -30,11 +30,11 @@ export class ApiTransfers {
     this.#transfer = transfer;
   }
 
-  /** Must be called after each plan of a leader. */
+  /** Sends the transfers that the plan asks for. The leading master must call this after each plan. */
   send(view: PlanView | undefined, plan: Plan | undefined): void {
     if (view === undefined || plan === undefined) return;
     const { now, logger } = this.#env;
-    // Reports must show the effect of one round before the next one.
+    // Wait between two requests to the same host, so that its reports can show the effect of the first request.
     const pauseMs = ASK_MS + view.config.timing.reportIntervalMs;
     for (const [hostId, atMs] of this.#askedMs) if (now() - atMs >= pauseMs) this.#askedMs.delete(hostId);
     const byHost = new Map<HostId, LeaderTransfer[]>();

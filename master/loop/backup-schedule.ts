@@ -1,10 +1,10 @@
 /**
- * Starts the scheduled backups on the leading master. Shard 0 records up to which time the schedule is done, so the
- * next leader catches up on a backup that was due while no master led. Below feature level 4, a master only knows about
- * its own term.
+ * Starts the scheduled backups on the leading master. Shard 0 records the time up to which all scheduled backups are
+ * done, so a new leader catches up on a backup that was due while no master led. Below feature level 4, shard 0 cannot
+ * record that time, and a master knows only what happened in its own term.
  *
- * Invariants: one backup makes up for any number of missed ones. If the master exits during a backup, the backup is
- * started once more but not repeatedly, because it may be what crashes the masters.
+ * Invariants: one backup makes up for any number of missed backups. If the master exits during a backup, the backup is
+ * retried once but not repeatedly, because it may be what crashes the masters.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -17,11 +17,11 @@ import { nextTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 /**
- * How long a new leader waits for all shards before it makes a missed backup without some of them. Hosts may start
- * later.
+ * How long a new leader waits for every shard to have a leader before it makes a missed backup anyway. Hosts may start
+ * later than the masters.
  */
 const SHARDS_WAIT_MS = 600_000;
-/** A schedule that is done further into the future than this was recorded by a wrong clock. */
+/** If the recorded `doneUntilMs` is further in the future than this, it came from a wrong clock and is reset. */
 const CLOCKS_DIFFER_MS = 300_000;
 
 export type ScheduledBackup = BackupOptions & { readonly expression: string };
@@ -32,7 +32,9 @@ export class BackupSchedule {
   readonly #options: ScheduledBackup;
   /** The last time at which this master did not lead. */
   #followedAtMs: number;
-  /** How far this master has completed the schedule in its term, even if shard 0 has not recorded that yet. */
+  /**
+   * The time up to which this master has made the scheduled backups in its term. Shard 0 may not have recorded it yet.
+   */
   #doneUntilMs = 0;
   #next = { afterMs: -1, atMs: 0 };
   #working: Promise<void> | undefined;
@@ -57,7 +59,7 @@ export class BackupSchedule {
     return this.#next.atMs;
   }
 
-  /** Begins the backup if one is due. Resolves when that has ended, and never rejects. */
+  /** Starts a backup if one is due. Resolves when the backup has ended, and never rejects. */
   poll(): Promise<void> {
     if (this.#master.loop.fence === undefined) {
       this.#followedAtMs = this.#nowMs();
@@ -110,7 +112,7 @@ export class BackupSchedule {
     if (doneUntilMs !== store.view().backups.schedule.doneUntilMs) await this.#finish(doneUntilMs);
     const { dueAtMs } = this;
     if (nowMs < dueAtMs || backups.isBusy) return;
-    // A previous leader did complete the backup.
+    // A previous leader completed the due backup, but did not record that in the schedule.
     if (isBegun && (backups.history.lastComplete?.startedAtMs ?? 0) >= dueAtMs) return await this.#finish(nowMs);
     const isMissed = nextTime(this.expression, Math.max(doneUntilMs, this.#followedAtMs)) > nowMs;
     if (isMissed && !this.#canMakeUp(view, nowMs)) return;
@@ -127,7 +129,11 @@ export class BackupSchedule {
     if (loop.fence !== undefined) await this.#finish(endMs);
   }
 
-  /** Rebuilt masters may not know all shards yet, and their backup could cause the one being restored to be pruned. */
+  /**
+   * True if a missed backup may be made now. It may not after an unconfirmed rebuild of shard 0: the masters may not
+   * know all shards yet, and retention could remove the backup that is being restored. Otherwise it waits until every
+   * shard has a leader, for at most `SHARDS_WAIT_MS`.
+   */
   #canMakeUp({ db, reports, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;
     const current = new CurrentReports({ detector, reports });

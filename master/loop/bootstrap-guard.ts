@@ -1,15 +1,16 @@
 /**
  * Protects a deployment against two sets of masters. It returns a reason, shown to operators, while these masters must
- * not act:
+ * not act. That is the case in these situations:
  *
  * - The deployment is not initialised. Before the first leader commits the deployment id, it asks on the bus for other
- *   masters, and asks all hosts to report. If another master leads this deployment, or a host has obeyed one, this is a
- *   second bootstrap, and it is refused. The leader proceeds when hosts have reported that they never obeyed a master,
- *   and nobody has objected within ANSWER_MS. Without any host, it waits for `listenMs`.
+ *   masters, and asks all hosts to report (the "roll call"). If another master leads this deployment, or a host has
+ *   accepted a master before, this is a second bootstrap, and it is refused. The leader proceeds when hosts have
+ *   reported that they never accepted a master, and nobody has objected within ANSWER_MS. Without any host, it waits
+ *   for `listenMs`.
  * - A host objects after the leader has proceeded, but within `listenMs`: it was reconnecting, or its version does not
  *   know the roll call.
- * - A host has obeyed a master with a higher fence (lineage, term): there is another set of masters, or shard 0 was
- *   restored from an older state.
+ * - A host has accepted a master with a higher fencing token (lineage, term): there is another set of masters, or shard
+ *   0 was restored from an older state.
  * - Shard 0 was rebuilt with a new membership (`drumline master recover`), and no operator has confirmed its state yet.
  */
 import type { Bus, BusSubscription } from "../../shared/bus/port.js";
@@ -27,9 +28,9 @@ export interface BootstrapGuardOptions {
   readonly bus: Bus;
   readonly reports: ReportView;
   readonly deploymentId: number;
-  /** Time for which the first leader listens for objections. Every host reports within it. */
+  /** How long the first leader listens for signs of other masters. Every host reports within this time. */
   readonly listenMs: number;
-  /** See MasterOptions. */
+  /** Set if the only master has moved to another address; see `MasterOptions.move`. */
   readonly move?: Move | undefined;
 }
 
@@ -49,7 +50,10 @@ export class BootstrapGuard {
   #sinceMs: TimeMs | undefined;
   /** API addresses of other leading masters of this deployment. */
   readonly #rivals = new Set<string>();
-  /** An objection that arrived after this master had initialised the deployment. It outlasts the leadership. */
+  /**
+   * Set if a host reported other masters only after this master had initialised the deployment. The text is the reason
+   * to stop acting, and is kept even if the leadership changes.
+   */
   #lateRefusal = "";
 
   constructor(options: BootstrapGuardOptions) {
@@ -62,7 +66,10 @@ export class BootstrapGuard {
     return this.#sinceMs !== undefined && env.now() - this.#sinceMs < listenMs;
   }
 
-  /** Why the deployment must not be initialised (yet); empty = it may be. */
+  /**
+   * Returns why the deployment must not be initialised (yet), or "" if it may be. The first call starts the search for
+   * other masters.
+   */
   whyNotInitialised(): string {
     const { env, bus, reports, deploymentId } = this.#options;
     if (!bus.status().connected) {
@@ -87,7 +94,10 @@ export class BootstrapGuard {
     bus.publish(rollCallSubject(deploymentId), ROLL_CALL);
   }
 
-  /** Returns why one of the hosts that `counts` accepts rules out a bootstrap; empty if none does. */
+  /**
+   * Returns an explanation if some host has already accepted other masters, which rules out a bootstrap, or else "".
+   * Only hosts for which `counts` returns true are considered.
+   */
   #objection(counts: (hostId: string) => boolean): string {
     const heard = this.#highestObeyed(counts);
     if (heard === undefined) return "";
@@ -96,7 +106,7 @@ export class BootstrapGuard {
     return `refused: ${what}, and these know nothing of it; ${RECOVER}`;
   }
 
-  /** Why masters with this fence must only observe; empty = they may act. */
+  /** Returns why the masters must only observe, or "" if they may act. `own` is this leader's lineage and term. */
   whyObserveOnly(db: MasterView, own: Fence): string {
     // These masters have sent requests only to registered hosts, so an unregistered host must have obeyed other
     // masters.

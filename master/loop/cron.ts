@@ -1,9 +1,10 @@
 /**
- * The times of a cron expression, in the local time zone. node-cron parses the expression and matches its days. Its
- * scheduler is not used, because it skips times that daylight saving removes, and knows nothing of earlier processes.
+ * Computes the times of a cron expression, in the local time zone. node-cron parses the expression and matches its
+ * days. Its scheduler is not used, because it skips times that daylight saving removes, and does not know about times
+ * that were missed before this process started.
  *
- * Daylight saving works as in cron(8). A time that the change removes is due at the change. A time that occurs twice is
- * due the first time, unless the expression matches every hour.
+ * Daylight saving works as in cron(8). A time that the clock change skips is due at the moment of the change. A time
+ * that occurs twice is due only the first time, unless the expression matches every hour.
  */
 import cron from "node-cron";
 import { OpError } from "../../shared/errors.js";
@@ -11,10 +12,13 @@ import { OpError } from "../../shared/errors.js";
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
-/** The rarest days, such as the fifth Friday of a February, come every 28 years, and every 40 around the year 2100. */
+/**
+ * How far ahead to search for the next match. The rarest days, such as the fifth Friday of a February, come every 28
+ * years, and every 40 around the year 2100.
+ */
 const SEARCH_MS = 41 * 366 * DAY_MS;
 
-/** Throws DL_ERR_INVALID_CONFIG. */
+/** Throws DL_ERR_INVALID_CONFIG if the setting `name` is not a valid cron expression. */
 export function checkExpression(name: string, expression: string): void {
   if (cron.validate(expression)) return;
   const what = `${name} is ${JSON.stringify(expression)}, expected a cron expression such as "0 3 * * *"`;
@@ -35,7 +39,10 @@ export function expressionsOf(expression: string): readonly string[] {
   return [without(dayOfWeek), without(dayOfMonth)];
 }
 
-/** The first time after `afterMs`, in milliseconds since 1970; infinite if the expression never matches. */
+/**
+ * Returns the first matching time after `afterMs`, in milliseconds since 1970; infinite if the expression never
+ * matches.
+ */
 export function nextTime(expression: string, afterMs: number): number {
   return Math.min(...expressionsOf(expression).map((one) => nextOf(one, afterMs)));
 }
@@ -50,7 +57,8 @@ function nextOf(expression: string, afterMs: number): number {
   const timeOfDayMs = (hour[0] ?? 0) * HOUR_MS + (minute[0] ?? 0) * MINUTE_MS + (second[0] ?? 0) * 1_000;
   const task = cron.createTask(expression, () => {}, { timezone: "UTC" });
   try {
-    // A time that was removed at the end of a day is due on the next one, so the search begins a day earlier.
+    // If daylight saving skips a time at the end of a day, that time is due on the next day. So the search begins a day
+    // earlier.
     const firstDay = Math.floor(readingAt(afterMs) / DAY_MS) * DAY_MS - DAY_MS;
     for (let day = firstDay; day < firstDay + SEARCH_MS; day += DAY_MS) {
       if (!task.match(new Date(day + timeOfDayMs))) continue;
@@ -63,14 +71,14 @@ function nextOf(expression: string, afterMs: number): number {
     }
     return Number.POSITIVE_INFINITY;
   } finally {
-    // node-cron keeps every task in a list, which an application that uses it can see.
+    // Destroy the task, because node-cron keeps every task in a global list that the application can see too.
     void task.destroy();
   }
 }
 
 /**
- * The instants at which this local minute begins. If daylight saving repeats it, the second one counts only if `isRepeated`.
- * If daylight saving skips it, returns the instant of the change.
+ * Returns the instants at which the local minute `reading` begins. If daylight saving repeats the minute, the second
+ * instant is included only if `isRepeated`. If daylight saving skips the minute, returns the instant of the change.
  */
 function timesOf(reading: number, isRepeated: boolean): number[] {
   const byOffsetAt = (ms: number): number => reading - (readingAt(ms) - ms);

@@ -1,7 +1,8 @@
 /**
- * A leading master that receives no reports repairs nothing, and one whose link keeps failing restarts every timeout.
- * Raft would let it lead forever, so it transfers the leadership to the next master in turn. If no master receives
- * reports, the leadership rotates slowly, which costs nothing because none of them could act.
+ * Transfers the leadership to the next master if the leading master is cut off from the hosts. A leader that receives
+ * no reports repairs nothing, and a leader whose link keeps failing restarts every timeout, but Raft would let either
+ * lead forever. If no master receives reports, the leadership rotates slowly, which costs nothing because no master
+ * could act.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

@@ -22,12 +22,15 @@ export class EventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
-  /** The shards with a replica that does not keep up, and the damaged replicas, of the last pass. */
+  /**
+   * What the last cycle found: the ids of shards with a lagging replica, and `shardId.replicaId` for each damaged
+   * replica.
+   */
   #troubled = new Set<string>();
   #mode: Mode | undefined;
   #isFailingAlike = false;
 
-  /** Must be called at the end of a leadership. The next one reports only its own changes. */
+  /** Must be called when this master loses the leadership, so that a later term reports only its own changes. */
   clear(): void {
     this.#hosts.clear();
     this.#shards.clear();
@@ -76,7 +79,10 @@ export class EventDetector {
     ];
   }
 
-  /** A silence is announced once, also if a new leading master or a reconnect to NATS starts the host's timeout again. */
+  /**
+   * Returns events for hosts whose state has changed. A silent host is announced only once, even if a new leading
+   * master or a reconnect to NATS restarts the host's timeout.
+   */
   #hostNews({ db, detector, wallClockMs: atMs }: PlanView): Command[] {
     if (this.#hosts.size === 0) {
       for (const [hostId, { state }] of announcedSilences(db.events)) this.#hosts.set(hostId, state);
@@ -96,9 +102,10 @@ export class EventDetector {
   }
 
   /**
-   * Records hosts that have long been silent as lost. Restarted masters do not know how long a host has been silent,
-   * and after a power cut they would wait for it in vain. Each silence is recorded only once, so that an operator can
-   * undo the record. Hosts without members are never waited for anyway.
+   * Returns commands that record hosts as lost if they have been silent for a long time. Restarted masters do not know
+   * how long a host has been silent, and after a power cut they would wait for it in vain. Each outage is recorded only
+   * once, so that an operator can undo the record. Hosts without members are skipped, because the masters never wait
+   * for them.
    */
   #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
     if (!detector.mayPlan || observeOnly !== "") return [];
@@ -114,7 +121,10 @@ export class EventDetector {
     return hostIds.map((hostId) => ({ kind: "acknowledgeLoss", hostIds: [hostId], acknowledged: true, reason, atMs }));
   }
 
-  /** One event when a shard gets a replica that does not keep up, and one for each damaged replica: its disk is suspect. */
+  /**
+   * Returns an event when a shard gets a replica that does not keep up, and an event for each damaged replica, because
+   * its disk is suspect.
+   */
   #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): Command[] {
     const known = this.#troubled;
     this.#troubled = new Set();

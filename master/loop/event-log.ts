@@ -21,7 +21,7 @@ export class EventLog {
   readonly #logger: Pick<Logger, "info" | "warn" | "error">;
   /** Keyed by the kind of event. */
   readonly #periods = new Map<string, Period>();
-  /** Undefined: another master leads and writes the events. */
+  /** Sequence number of the next event to log. Undefined while another master leads and logs the events. */
   #nextSequence: number | undefined;
 
   constructor(logger: Pick<Logger, "info" | "warn" | "error">) {
@@ -34,7 +34,10 @@ export class EventLog {
     this.#periods.clear();
   }
 
-  /** Must be called in each cycle of a leader. The first call of a leadership only notes the position. */
+  /**
+   * Logs the new events. The leader must call this in each cycle. The first call after an election logs nothing, and
+   * only remembers the current sequence number.
+   */
   write({ events, nextEventSequence }: Pick<MasterView, "events" | "nextEventSequence">, nowMs: number): void {
     const from = this.#nextSequence ?? nextEventSequence;
     this.#nextSequence = nextEventSequence;

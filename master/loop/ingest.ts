@@ -40,14 +40,14 @@ export interface IngestOptions {
   readonly detector: FailureDetector;
   readonly reports: ReportStore;
   readonly dispatcher: Dispatcher;
-  /** Fence of this master while it leads an initialised deployment; otherwise undefined. */
+  /** Returns this master's term and lineage while it leads an initialised deployment; otherwise undefined. */
   readonly leading: () => { readonly term: number; readonly lineage: number } | undefined;
-  /** Returns one page of the registry. */
+  /** Returns one page of the registry, which tells hosts and clients which replica is on which host. */
   readonly registry: (afterShardId: ShardId) => RegistryView;
   readonly clock: DeploymentClock;
   /** Silence after which a host is Down. Every reply carries it, and hosts derive their report interval from it. */
   readonly downAfterMs: number;
-  /** MasterView.snapshotRate, which every reply carries. */
+  /** The configured rate limit for snapshot transfers, in bytes per second. Every reply carries it. */
   readonly snapshotRate: () => number;
   /** The feature level in force, which every reply carries. */
   readonly featureLevel: () => number;
@@ -61,7 +61,7 @@ export interface IngestOptions {
 }
 
 const PULLS_MAX = 32;
-/** With more waiting reports than this, the master requests no additional data. */
+/** If more reports than this wait to be processed, the master does not ask hosts for missing data. */
 const WAITING_MAX = 64;
 /** A host that has not answered a request for data within this time no longer counts towards `PULLS_MAX`. */
 const PULL_LEASE_MS = 2_000;
@@ -79,7 +79,10 @@ export class Ingest {
   readonly #pulls = new Map<HostId, number>();
   /** Hosts whose deltas do not match the report store, because earlier data is missing. */
   readonly #incomplete = new Set<HostId>();
-  /** Reports that are not read yet. Those of a host must be processed in their order, whatever their size. */
+  /**
+   * Queue of the reports and deltas that are not processed yet. A host's messages must be processed in the order of
+   * arrival, whatever their size.
+   */
   readonly #waiting: Sliced<void>[] = [];
   /** True if the last report was dropped because too many are waiting. */
   #isBehind = false;
@@ -96,8 +99,8 @@ export class Ingest {
   }
 
   /**
-   * The highest feature level allowed by the hosts that have sent only deltas, and no full report, in the last
-   * `withinMs`.
+   * Returns the highest feature level that is safe for hosts from which this master has deltas but no full report. The
+   * level is limited if such a host of an older version was heard in the last `withinMs`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
     return this.#options.env.now() - this.#olderUnreportedMs < withinMs ? HOSTS_LEVEL_MIN - 1 : FEATURE_LEVEL;
@@ -159,7 +162,10 @@ export class Ingest {
     this.#waiting.length = 0;
   }
 
-  /** Yields before the first step, too, because hundreds of reports may arrive in one round of the event loop. */
+  /**
+   * Processes the queued reports. Yields even before the first step, because hundreds of reports may arrive in one
+   * iteration of the event loop.
+   */
   *#readAll(): Sliced<void> {
     while (this.#waiting.length > 0) {
       yield;
@@ -167,7 +173,10 @@ export class Ingest {
     }
   }
 
-  /** Decodes the report in steps, but applies it in one, so that no partial report is visible. */
+  /**
+   * Processes a full report. It is decoded in several steps but applied in a single step, so that no partial report is
+   * visible.
+   */
   *#report(message: BusMessage): Sliced<void> {
     const { env, detector, reports, deploymentId } = this.#options;
     const info = yield* readNodeHostInfo(message.payload);
@@ -181,15 +190,15 @@ export class Ingest {
       const isFirst = reports.of(info.hostId) === undefined;
       reports.onReport(info);
       this.#tellNews(info);
-      // A new host changes no shard, but waits to be registered.
+      // The first report of a host may change no shard. Start a cycle anyway, so that the host gets registered.
       if (isFirst) this.#options.onReport();
     }
     this.#answer(message, info.hostId, { verdict, pull: undefined });
   }
 
   /**
-   * A delta does not count as a sign of life until this master has a full report of the host. Otherwise the replicas
-   * that the delta omits would look lost.
+   * Processes a delta, which is a partial report. A delta does not count as a sign of life until this master has a full
+   * report of the host. Otherwise the replicas that the delta omits would look lost.
    */
   // biome-ignore lint/correctness/useYield: one step
   *#delta(message: BusMessage): Sliced<void> {
@@ -217,14 +226,17 @@ export class Ingest {
     this.#answer(message, info.hostId, { verdict, pull });
   }
 
-  /** Repeated reports without changes do not start a cycle, unless requests to the host are open. */
+  /**
+   * Records the host's load, and starts a cycle of the leader loop if reports have changed or the host has pending
+   * requests.
+   */
   #tellNews({ hostId, load }: NodeHostInfo): void {
     const { env, reports, dispatcher, onReport } = this.#options;
     reports.history.note(hostId, load, env.now());
     if (reports.hasChanged || dispatcher.requestsFor(hostId).length > 0) onReport();
   }
 
-  /** `verdict` is undefined if the report was not evaluated. */
+  /** Replies to a report if this master leads. `verdict` is undefined if the report was not evaluated. */
   #answer(message: BusMessage, hostId: HostId, { verdict, pull }: Heard): void {
     const { leading, dispatcher, clock, env, downAfterMs } = this.#options;
     const fence = leading();
@@ -246,8 +258,9 @@ export class Ingest {
   }
 
   /**
-   * A host that learns of its removal never uses its directory again. So it is told only when no shard needs it,
-   * because until then its replicas count in their quorums.
+   * Returns the error to send to a host in reply to its report, if any. A host that learns of its removal never uses
+   * its directory again. So it is told only when no shard needs it anymore, because until then its replicas count in
+   * their quorums.
    */
   #refusalOf(hostId: HostId, verdict: ReportVerdict): ReportReply["refusal"] {
     const { detector, reports, membersOn } = this.#options;
@@ -258,7 +271,10 @@ export class Ingest {
     return { code: "DL_ERR_HOST_REMOVED", detail: "an operator removed this host permanently" };
   }
 
-  /** Limits the number of hosts that are asked for data at the same time, so that a new leader is not overloaded. */
+  /**
+   * True if this host may be asked for missing data now. Only a limited number of hosts are asked at the same time, so
+   * that a new leader is not overloaded.
+   */
   #mayPull(hostId: HostId): boolean {
     if (this.#waiting.length > WAITING_MAX) return false;
     const nowMs = this.#options.env.now();

@@ -13,7 +13,10 @@ const SHARDS_SHOWN = 10;
 export class LeaderEvents {
   /** The reason of each transfer that has no event yet. */
   readonly #pending = new Map<ShardId, string>();
-  /** The transfers of the last plan, because a request is planned again until it has had its effect. */
+  /**
+   * The transfers of the last plan. The planner repeats a request until it takes effect, and the repeats must not count
+   * as new transfers.
+   */
   #planned: ReadonlySet<string> = new Set();
   #nextMs = Number.NEGATIVE_INFINITY;
 

@@ -54,7 +54,7 @@ export interface LoopOptions {
   readonly promoteMasters: () => Promise<void>;
   /** Raises the feature level when all masters support a higher one, at most to `hostsLevel` (feature-level.ts). */
   readonly raiseFeatureLevel: (hostsLevel: number) => Promise<void>;
-  /** See PlanView. Default: never. */
+  /** True while this master is making a backup; see `PlanView.isBackingUp`. Default: always false. */
   readonly isBackingUp?: () => boolean;
   readonly clockStepMs?: () => number;
   readonly config: PlanConfig;
@@ -68,9 +68,9 @@ export interface LoopOptions {
 }
 
 /**
- * Steps of a leader, reported when they end: `tookOver` (all earlier entries are applied and the fence is set),
- * `planned`, `dispatched` (requests sent), `proposed` (commands proposed to shard 0), `recorded` (their results
- * received).
+ * The steps of the leader loop, which are reported when they end: `tookOver` (all earlier entries are applied, and this
+ * master may act), `planned`, `dispatched` (requests sent), `proposed` (commands proposed to shard 0), `recorded`
+ * (their results received).
  */
 export const LOOP_STEPS = ["tookOver", "planned", "dispatched", "proposed", "recorded"] as const;
 export type LoopStep = (typeof LOOP_STEPS)[number];
@@ -78,16 +78,16 @@ export type LoopStep = (typeof LOOP_STEPS)[number];
 /** Minimum delay of a cycle, so that changes that arrive together are handled by one cycle. */
 const GATHER_MS = 20;
 /**
- * Minimum pause after a plan, as a multiple of the time it took. The pause is limited to `cycleMs`, or to the time of
- * the plan if that was longer. A leader of very many shards needs the pauses to read reports.
+ * Minimum pause after a plan, as a multiple of the time that planning took. The pause is limited to `cycleMs`, or to
+ * the planning time if that was longer. A leader of very many shards needs the pauses to read reports.
  */
 const REST = 4;
 /**
- * The same factor after a plan that has advanced operations. Each operation needs about ten cycles, so the pauses set
- * its pace.
+ * Replaces `REST` after a plan that has advanced operations. Each operation needs about ten cycles, so the pauses
+ * determine how fast it completes.
  */
 const REST_WHILE_ADVANCING = 1;
-/** Pause between the cycles of a first leader that waits for the end of its bootstrap guard. */
+/** Pause between cycles while the first leader of a new deployment checks for other masters (bootstrap-guard.ts). */
 const FOUNDING_MS = 100;
 const COMMITS_AT_ONCE = 256;
 
@@ -117,7 +117,10 @@ export class LeaderLoop {
   #planner: PlannerAnswer | undefined;
   #planMs = 0;
   #isAdvancing = false;
-  /** The next plan starts after `GATHER_MS`, because the last one committed commands. Never twice in a row. */
+  /**
+   * True if the next cycle starts after only `GATHER_MS`, because the last cycle committed commands. This never happens
+   * twice in a row.
+   */
   #plansAgainSoon = false;
 
   constructor(options: LoopOptions) {
@@ -127,7 +130,10 @@ export class LeaderLoop {
     this.#requestedLeaders = new RequestedLeaders(options.env);
   }
 
-  /** Fence of the leadership under which this master acts; undefined while it may not act. See LeadershipProof. */
+  /**
+   * The fencing token (term and lineage) of this master's leadership; undefined while it may not act as the leader. See
+   * `LeadershipProof`.
+   */
   get fence(): Fence | undefined {
     return this.#leadershipProof.fence;
   }
@@ -147,7 +153,7 @@ export class LeaderLoop {
     this.#leadershipProof.start();
   }
 
-  /** Sets PlanView.balanceUntilMs. */
+  /** Allows balancing until this wall-clock time. */
   setBalanceWindow(untilMs: number): void {
     this.#balanceUntilMs = untilMs;
   }
@@ -158,13 +164,13 @@ export class LeaderLoop {
     this.poke();
   }
 
-  /** Sets PlanView.givenUp for the next recovery of the shard. */
+  /** Sets the hosts whose replicas the next recovery of the shard may exclude, even if they still run. */
   giveUp(shardId: ShardId, hostIds: ReadonlySet<HostId>): void {
     if (hostIds.size === 0) this.#givenUp.delete(shardId);
     else this.#givenUp.set(shardId, hostIds);
   }
 
-  /** Sets PlanView.planner from the next cycle on, until this leadership ends. */
+  /** Passes the answer of the operator's planner module to all later cycles, until this leadership ends. */
   setPlannerAnswer(answer: PlannerAnswer): void {
     this.#planner = answer;
   }
@@ -183,7 +189,8 @@ export class LeaderLoop {
   }
 
   #restMs(): number {
-    // Cycles are kept rare while reports are read, because each one publishes the new hosts to all hosts.
+    // Run few cycles while a new leader reads the first reports, because each cycle publishes the newly registered
+    // hosts to all hosts.
     if (this.#intake.isOn) return this.#options.cycleMs;
     if (this.#plansAgainSoon) return GATHER_MS;
     if (this.#isFounding()) return FOUNDING_MS;
@@ -252,7 +259,7 @@ export class LeaderLoop {
     const plan = await this.#makePlan(view);
     detector.onCoverage(plan.coverage.led, plan.coverage.shards, view.detector.connected && view.observeOnly === "");
     const { dispatcher, config, onStep, onCycle } = this.#options;
-    // After a stall the observations behind this plan may be outdated.
+    // If the process stalled during planning, the observations behind this plan may be outdated.
     const hasStalled = detector.gapsUntil(env.now()) !== gaps;
     if (this.fence === undefined || (hasStalled && env.now() - startMs > config.memberSilentMs)) return;
     this.#plan = plan;
@@ -300,8 +307,8 @@ export class LeaderLoop {
   }
 
   /**
-   * The first check of all shards takes a second in a large deployment, so it runs in the background and no plan waits
-   * for it.
+   * Checks how well the replicas of each shard are spread over failure domains. The first check of all shards takes a
+   * second in a large deployment, so it runs in the background and no plan waits for it.
    */
   #watchSpread({ db }: PlanView): void {
     const { slicer, env } = this.#options;
@@ -366,8 +373,8 @@ export class LeaderLoop {
   }
 
   /**
-   * The level can never be lowered. So it is not raised while the scheduler is paused, which lets operators still roll
-   * back.
+   * Raises the feature level if masters and hosts allow it. The level can never be lowered, so it is not raised while
+   * the scheduler is paused. That lets operators keep the option to roll back an upgrade.
    */
   async #raiseFeatureLevel(view: PlanView): Promise<void> {
     const { db, observeOnly } = view;
@@ -414,8 +421,8 @@ export class LeaderLoop {
   }
 
   /**
-   * Proposes the commands of the plan, and returns their number. A refusal means that the state has changed, which the
-   * next cycle takes into account.
+   * Proposes the plan's commands and `news` to shard 0, and returns their number. If shard 0 rejects a command, its
+   * state has changed, and the next cycle takes that into account.
    */
   async #record(actions: readonly PlannedAction[], news: readonly Command[]): Promise<number> {
     const { store, env } = this.#options;

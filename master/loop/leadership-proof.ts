@@ -1,8 +1,8 @@
 /**
- * Tracks whether this master may act as the leader. It may after it has applied everything committed before its
- * leadership. After a stall another master may lead, so it may not act until shard 0 has confirmed its leadership
- * again. This check does not wait for the next plan: with very many shards a plan takes seconds, and hosts would get no
- * reply to their reports.
+ * Tracks whether this master may act as the leader. It may act once it has applied everything that was committed before
+ * its term. After the process has stalled, another master may lead, so this master may not act until shard 0 has
+ * confirmed its leadership again. That confirmation runs on its own timer and does not wait for the next plan: with
+ * very many shards a plan takes seconds, and hosts would get no reply to their reports.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -34,12 +34,15 @@ export class LeadershipProof {
     this.#options = options;
   }
 
-  /** Fence of the last leadership that this master took over, even if it has ended. */
+  /** Term and lineage of the last leadership that this master took over, even if that leadership has ended. */
   get taken(): Fence | undefined {
     return this.#taken;
   }
 
-  /** Undefined while this master does not lead, or is not sure that it does. */
+  /**
+   * The term and lineage under which this master may act. Undefined while it does not lead, or is not sure that it
+   * does.
+   */
   get fence(): Fence | undefined {
     const { store, detector, env } = this.#options;
     const { leading, term } = store.leadership();
@@ -55,7 +58,10 @@ export class LeadershipProof {
     this.#timer?.cancel();
   }
 
-  /** Rejects if shard 0 has no leader or another one. */
+  /**
+   * Catches up with shard 0, and then records the leadership of this term. Rejects if shard 0 has no leader or a
+   * different leader.
+   */
   async takeOver(term: number): Promise<void> {
     await this.prove();
     this.#taken = { term, lineage: this.#options.store.lineage() };

@@ -66,19 +66,23 @@ export interface MasterOptions {
   readonly raftAddress: string;
   /** The configured initial masters, in the order of their ids. */
   readonly members: readonly MasterMember[];
-  /** The number of masters that spares maintain. Default: the number of `members`. */
+  /**
+   * The number of masters that the deployment should have; spare masters are added to keep it. Default: the number of
+   * `members`.
+   */
   readonly wanted?: number;
   /**
-   * Asks the running masters for the state of shard 0; undefined: none answers. It gets the replicas that have data in
-   * the directory. Default: no master is asked.
+   * Asks the running masters for the state of shard 0, and resolves to undefined if none answers. `present` has the ids
+   * of the replicas with data in this master's directory. Default: no master is asked.
    */
   readonly known?: (present: readonly number[]) => Promise<KnownMasters | undefined>;
   /** Raft addresses of masters that take the place of dead ones. Default: none. */
   readonly spares?: readonly string[] | undefined;
   readonly dataDir: string;
   /**
-   * The operator confirms that the initial masters that do not answer have never run, so that a majority can begin
-   * without them. If they did run, they and the hosts remember it, and these masters do not act (BootstrapGuard).
+   * The operator confirms that the initial masters that do not answer have never run, so that a majority can start
+   * without them. If they did run, they and the hosts remember it, and `BootstrapGuard` keeps the new masters from
+   * acting.
    */
   readonly assumeNew?: boolean | undefined;
   /**
@@ -95,7 +99,7 @@ export interface MasterOptions {
   /** The setting `removeDownAfter`. Default: 0, which removes no host. */
   readonly removeDownMs?: number | undefined;
   readonly rttMs?: number;
-  /** As for a NodeHost: the time between two checks of the snapshot of shard 0. */
+  /** The time between two background checks of shard 0's snapshot, like the NodeHost option of this name. */
   readonly dataCheckIntervalMs?: number | undefined;
   /** Listen address, if it differs from `raftAddress`. */
   readonly listenAddress?: string;
@@ -115,7 +119,7 @@ export interface MasterOptions {
   readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics">;
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: StateSource;
-  /** For tests: replaces the gRPC calls that ask silent hosts. */
+  /** For tests: replaces the gRPC calls that probe silent hosts. */
   readonly askHost?: AskHost;
   /** For tests: replaces the gRPC calls that move leaders off silent hosts. */
   readonly transferLeaders?: TransferLeaders;
@@ -124,14 +128,19 @@ export interface MasterOptions {
 }
 
 const REGISTRY_INTERVAL_MS = 2_000;
-/** Number of report intervals for which the first leader listens before it initialises the deployment. */
+/**
+ * Number of report intervals for which the first leader listens for other masters before it initialises the deployment.
+ */
 const LISTEN_INTERVALS = 3;
 const FAULT_INTERVAL_MS = 500;
 
 export class Master {
   readonly options: MasterOptions;
   readonly store: Store;
-  /** Shared with the replica of shard 0, whose election timeout bounds the slices. */
+  /**
+   * Runs long computations in short time slices, so that they do not block the event loop. It is shared with the
+   * replica of shard 0, whose election timeout bounds the length of a slice.
+   */
   readonly slicer: Slicer;
   readonly detector: FailureDetector;
   readonly reports: ReportStore;
@@ -158,7 +167,10 @@ export class Master {
   #publishedRevision = -1;
   #closing: Promise<void> | undefined;
 
-  /** Rejects with DL_ERR_INVALID_CONFIG for invalid times, and with the errors of NodeHost.open. */
+  /**
+   * Opens and starts a master. Rejects with DL_ERR_INVALID_CONFIG for an invalid `timing`, and with the errors of
+   * NodeHost.open.
+   */
   static async open(options: MasterOptions): Promise<Master> {
     const [problem] = timingProblems(options.timing);
     if (problem !== undefined) throw new OpError("DL_ERR_INVALID_CONFIG", problem);
@@ -271,12 +283,15 @@ export class Master {
     return this.options.env.now() - this.#startedMs;
   }
 
-  /** All masters, from the view of this one. */
+  /** Returns all masters, as this master sees them. */
   members(): MasterState[] {
     return mastersOf(this.store, this.options.members);
   }
 
-  /** Only one backup runs at a time. Rejects with DL_ERR_NOT_LEADER, DL_ERR_SYSTEM_BUSY or DL_ERR_INVALID_ARGUMENT. */
+  /**
+   * Makes a backup and waits for its end. Only one backup runs at a time. Rejects with DL_ERR_NOT_LEADER,
+   * DL_ERR_SYSTEM_BUSY or DL_ERR_INVALID_ARGUMENT.
+   */
   async backup(backupOptions: BackupOptions): Promise<BackupResult> {
     return await this.beginBackup(backupOptions).ended;
   }
@@ -337,7 +352,7 @@ export class Master {
     });
     this.#registryTimer = env.timers.every(REGISTRY_INTERVAL_MS, () => {
       if (this.loop.fence === undefined) return;
-      // The leaders of most shards are not known before the reports are read.
+      // Publish no shards while the first reports are being read, because most shards' leaders are not known yet.
       this.#publish(this.#registry.turn(this.#registrySource(), !this.loop.isReadingReports));
     });
   }

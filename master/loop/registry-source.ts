@@ -23,12 +23,17 @@ import type { CurrentReports } from "../detect/index.js";
 
 const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
-/** Limits urgent changes to about the rate of the rotation. */
+/**
+ * Maximum number of changed shards per immediate update. It limits these updates to about the rate of the periodic
+ * messages.
+ */
 const SHARDS_PER_NEWS = 128;
-/** If more keyspaces than this are being created, clients treat the others as nonexistent. */
+/**
+ * Maximum number of keyspaces that the registry lists as being created. Clients treat any further ones as nonexistent.
+ */
 const CREATING_MAX = 256;
 const SHARDS_PER_PAGE = 1_000;
-/** Maximum range of ids per page, as most ids in it may have no shard. */
+/** Maximum number of shard ids that one page scans, because most ids may belong to no existing shard. */
 const IDS_PER_PAGE = 10_000;
 
 export interface RegistrySource {
@@ -47,10 +52,13 @@ export class Registry {
   #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
   /** The open splits that `news` has published. */
   #splitIds: readonly number[] = [];
-  /** The keyspaces in creation and the default one, as `news` last published them. */
+  /** The names of the default keyspace and of the keyspaces being created, as `news` last published them, as JSON. */
   #named = namedIn({});
 
-  /** Hosts, shards with operations, and names of keyspaces that have changed since they were published; undefined: none. */
+  /**
+   * Returns an update with the hosts, the shards with operations, and the keyspace names that have changed since they
+   * were last published. Returns undefined if nothing has changed.
+   */
   news(source: RegistrySource): RegistryView | undefined {
     const { db } = source;
     const hosts = [...db.hosts.values()].filter((host) => isNews(host, this.#published.get(host.hostId)));
@@ -62,7 +70,7 @@ export class Registry {
     return this.#tell({ ...head, shards, ...NO_RANGE }, hosts);
   }
 
-  /** The next part of the rotation. */
+  /** Returns the next periodic part of the registry. Successive calls cycle through all hosts and shards. */
   turn(source: RegistrySource, withShards = true): RegistryView {
     const { db } = source;
     const all = [...db.hosts.values()];
@@ -75,7 +83,10 @@ export class Registry {
     return this.#tell({ ...headOf(db), ...part, nextShardId: 0 }, hosts);
   }
 
-  /** Includes all new shards, because the creation of a shard is an operation. */
+  /**
+   * Returns the shards whose changes are published immediately. They include all new shards, because the creation of a
+   * shard is an operation.
+   */
   #shardNews(db: MasterView): ShardId[] {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));
     for (const shardId of underWay) if (!this.#underWay.has(shardId)) this.#underWay.set(shardId, undefined);
@@ -93,7 +104,10 @@ export class Registry {
     return news;
   }
 
-  /** A parent and its children are published in one part, and before all other news, because calls wait for them. */
+  /**
+   * Returns the parent and children of each split that has just taken effect. They are published in one message, and
+   * before all other changes, because client calls wait for them.
+   */
   #ofNewSplits(db: MasterView): ShardId[] {
     const published = openSplits(db).filter(({ stage }) => stage === "published");
     const added = published.filter(({ splitId }) => !this.#splitIds.includes(splitId));
@@ -101,7 +115,10 @@ export class Registry {
     return added.flatMap(({ shardId, children }) => [shardId, ...children.map((child) => child.shardId)]);
   }
 
-  /** A restored keyspace appears, is renamed and replaces a deleted keyspace without any operation. */
+  /**
+   * Returns the shards of keyspaces whose records have changed. This is needed because a restored keyspace appears, is
+   * renamed and replaces a deleted keyspace without any operation.
+   */
   #ofChangedKeyspaces(db: MasterView): ShardId[] {
     const now = new Set(db.keyspaces.values());
     const before = this.#keyspaces ?? now;
@@ -163,7 +180,10 @@ function hostsOf(records: readonly HostRecord[]): Pick<RegistryView, "hosts" | "
   };
 }
 
-/** `nextShardId`: value of `afterShardId` for the next page, 0 = this is the last one. */
+/**
+ * Returns up to `max` shards with ids above `afterShardId`. `nextShardId` is the value of `afterShardId` for the next
+ * page, or 0 if this page is the last.
+ */
 function shardsAfter(
   source: RegistrySource,
   afterShardId: ShardId,

@@ -1,13 +1,14 @@
 /**
- * Detects whether a new leader of a large deployment is still reading the first full reports of its hosts. It plans no
- * shard in that time: each plan would spend seconds on shards without reports, and delay the reports further.
+ * Detects whether a new leader of a large deployment is still reading the first full reports of its hosts. The leader
+ * plans nothing for shards in that time: each plan would spend seconds on shards without reports, and delay the reports
+ * further.
  *
- * Invariant: this lasts only while reports keep arriving, so a host that never sends one delays planning by at most
- * `suspectMs`.
+ * Invariant: this phase lasts only while reports keep arriving, so a host that never sends one delays planning by at
+ * most `suspectMs`.
  */
 import type { PlanView } from "../plan/index.js";
 
-/** With at most this many shards a plan is cheap enough. */
+/** With at most this many shards, planning is cheap enough that it need not wait for the reports. */
 const FEW_SHARDS = 10_000;
 
 export interface ReportCounts {
@@ -34,14 +35,18 @@ export class ReportIntake {
     this.#isOn = false;
   }
 
-  /** Called once in each cycle. `hasPlanned`: this leadership has made a plan. */
+  /**
+   * Returns true if planning should still wait for reports. Called once in each cycle. `hasPlanned` is true if this
+   * master has already made a plan in its current term.
+   */
   update({ db, detector, config }: PlanView, { reported, deltaOnlyHosts }: ReportCounts, hasPlanned: boolean): boolean {
     if (reported !== this.#reported) this.#grewMs = detector.effectiveMs;
     this.#reported = reported;
     const isNew = detector.connected && (!hasPlanned || detector.mode === "warming");
     const arrives = deltaOnlyHosts > 0 && detector.effectiveMs - this.#grewMs < config.timing.suspectMs;
     const isReading = db.shards.size > FEW_SHARDS && isNew && arrives;
-    // One more cycle registers the last hosts. The shards of an unregistered host are expensive to examine.
+    // Stay in this phase for one more cycle, which registers the last hosts. The shards of an unregistered host are
+    // expensive to plan.
     this.#isOn = isReading || this.#wasReading;
     this.#wasReading = isReading;
     return this.#isOn;

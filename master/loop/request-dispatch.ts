@@ -1,6 +1,7 @@
 /**
  * Sends requests to hosts: once when they appear, and again in the reply to each report until the planner drops them.
- * Delivery is at least once; requests are idempotent and fenced, so lost or repeated ones do no harm.
+ * Delivery is at least once; requests are idempotent and carry the leader's term, so lost or repeated requests do no
+ * harm.
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { hostSubject } from "../../shared/bus/subjects.js";
@@ -27,7 +28,7 @@ export class Dispatcher {
     this.#deploymentId = deploymentId;
   }
 
-  /** Negative results by request id. They only serve as explanations. */
+  /** The results of requests that hosts have rejected, by request id. They are only used for explanations. */
   get refusals(): ReadonlyMap<string, HostResult> {
     return this.#refusals;
   }

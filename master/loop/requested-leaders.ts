@@ -8,7 +8,10 @@ import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { ReportView } from "../detect/index.js";
 
 const REQUEST_MS = 30_000;
-/** The planner must see each request, also one that is fulfilled from the start, so that balancing respects the choice. */
+/**
+ * Minimum time for which a request is kept. The planner must see each request, even if the replica leads already, so
+ * that balancing respects the operator's choice.
+ */
 const KEPT_MS_MIN = 2_000;
 
 interface LeaderRequest {

@@ -18,7 +18,7 @@ export interface ScheduleOptions {
   readonly scrub: string | undefined;
 }
 
-/** Half of the shortest period that an expression can have. */
+/** Interval of polling the clock: half of the shortest period that a cron expression can have. */
 const POLL_MS = 500;
 /**
  * A scrub or a balance window that is later than this is skipped. It would add load at a time that nobody has chosen.
@@ -58,18 +58,18 @@ export class Schedules {
     });
   }
 
-  /** Waits for a running backup. */
+  /** Stops all schedules, and waits for a scheduled backup that is still running. */
   async close(): Promise<void> {
     this.#timer?.cancel();
     await this.#backups?.ended();
   }
 }
 
-/** The end of the window in which a master starts; 0 if it starts outside of one. */
+/** Returns the end of the balance window that contains `nowMs`, or 0 if no window contains it. */
 function endOfWindow(expression: string, lengthMs: number, nowMs: number): number {
   let startMs = nextTime(expression, nowMs - lengthMs);
   if (startMs > nowMs) return 0;
-  // Windows may overlap. Halving the time finds the last start without visiting each.
+  // Windows may overlap. A binary search finds the latest start without visiting every window.
   for (let stepMs = lengthMs / 2; stepMs >= POLL_MS; stepMs /= 2) {
     const laterMs = nextTime(expression, startMs + stepMs);
     if (laterMs <= nowMs) startMs = laterMs;

@@ -1,14 +1,16 @@
 /**
- * The consistency scrub compares the state hashes of all replicas of a shard at one log index. The leader appends a
- * mark to the log, every replica hashes its state there (nodehost/rsm/state-checks.ts), and the master collects the
- * hashes. A replica that differs twice from an agreeing majority is quarantined (master/db/update-scrub.ts) and
- * replaced like a lost one. Without a majority nothing is changed, and an event alerts the operators.
+ * The consistency scrub compares the state hashes of all replicas of a shard at one log index. The shard's leader
+ * appends a marker entry to the log, every replica hashes its state at that entry (nodehost/rsm/state-checks.ts), and
+ * the master collects the hashes. A replica that differs twice from an agreeing majority is quarantined
+ * (master/db/update-scrub.ts) and replaced like a lost replica. Without a majority nothing is changed, and an event
+ * alerts the operators.
  *
- * A hash may be a stored sum, so every replica also reads its data against the checksums (nodehost/api/data-reader.ts).
- * A replica that finds damage reports it by itself, and the scrub only names it.
+ * A state machine may return a stored hash without reading its data, so every replica also verifies its data against
+ * the checksums (nodehost/api/data-reader.ts). A replica that finds damage reports it by itself, and the scrub only
+ * lists that replica.
  *
  * The load is limited: two shards at a time, and after each comparison a pause of the same length. Hosts limit the rate
- * of reading themselves. A run ends with the leadership in which it started.
+ * of reading themselves. A scrub ends when the master that started it loses the leadership.
  */
 
 import type { Access, ClientAccess } from "../../shared/access/index.js";
@@ -23,7 +25,7 @@ import { judge, type PlanView, type StateAnswer, type Verdict } from "../plan/in
 
 const CALL_MS = 5_000;
 
-/** Calls to hosts, by API address. Rejects with OpError. */
+/** The calls that a scrub makes to hosts, which are identified by API address. They reject with OpError. */
 export interface StateSource {
   mark(apiAddress: string, shardId: ShardId): Promise<Index>;
   stateAt(
@@ -31,7 +33,10 @@ export interface StateSource {
     shardId: ShardId,
     index: Index,
   ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string; readonly error?: string }>;
-  /** `kind` is that of a host's DataVerdict, or empty if the host is too old to read its data. */
+  /**
+   * Asks a replica to verify its stored data against the checksums. `kind` is the kind of the host's `DataVerdict`, or
+   * empty if the host's version does not support this.
+   */
   readDataAt(
     apiAddress: string,
     shardId: ShardId,
@@ -51,7 +56,7 @@ export interface ScrubFinding {
   readonly shardId: ShardId;
   readonly verdict: Exclude<Verdict["kind"], "equal"> | "damaged";
   readonly text: string;
-  /** 0 if nothing was compared. */
+  /** The log index at which the hashes were compared; 0 if nothing was compared. */
   readonly index: Index;
   readonly replicaIds: readonly ReplicaId[];
 }
@@ -65,20 +70,29 @@ export interface ScrubProgress {
   readonly total: number;
   readonly checked: number;
   readonly equal: number;
-  /** Counts the answers of hosts that are still reading, so that clients see progress within a large shard. */
+  /**
+   * Counts the replies in which a host says that it is still verifying its data, so that clients see progress within a
+   * large shard.
+   */
   readonly steps: number;
   readonly findings: readonly ScrubFinding[];
 }
 
 const AT_ONCE = 2;
 const PAUSE_MIN_MS = 10;
-/** A replica that has not applied the mark within this time is left out of the comparison. */
+/** A replica that has not applied the marker entry within this time is left out of the comparison. */
 const TIMEOUT_MS = 30_000;
 const ASK_AGAIN_MS = 10;
 const ASK_AGAIN_MAX_MS = 2_000;
-/** A replica that finds damage is removed within seconds, and must be asked before that. */
+/**
+ * Maximum pause between two polls of a replica that verifies its data. It is short because a replica that finds damage
+ * is removed within seconds, and must be polled before that.
+ */
 const ASK_READER_MAX_MS = 250;
-/** Applies to failures and to unchecked shards separately, so that many unchecked shards cannot hide a failure. */
+/**
+ * Maximum number of findings that are kept. It applies to failures and to unchecked shards separately, so that many
+ * unchecked shards cannot hide a failure.
+ */
 const FINDINGS_MAX = 1_000;
 
 const NEVER: ScrubProgress = {
@@ -114,8 +128,8 @@ export class Scrubber {
   }
 
   /**
-   * Starts a run over these shards, or over all if the list is empty. Throws DL_ERR_NOT_LEADER, DL_ERR_SYSTEM_BUSY (a
-   * run is in progress) or DL_ERR_SHARD_NOT_FOUND.
+   * Starts a scrub of these shards, or of all if the list is empty. Throws DL_ERR_NOT_LEADER, DL_ERR_SYSTEM_BUSY (a
+   * scrub is in progress) or DL_ERR_SHARD_NOT_FOUND.
    */
   begin(shardIds: readonly ShardId[], by: string): void {
     const view = this.#options.view();
@@ -158,13 +172,13 @@ export class Scrubber {
     await this.#tellEnd(by);
   }
 
-  /** Undefined if the leadership in which the run started has ended. */
+  /** Returns the leader's current view, or undefined if the leadership in which the scrub started has ended. */
   #view(): PlanView | undefined {
     const view = this.#stopped ? undefined : this.#options.view();
     return view?.masterTerm === this.#term ? view : undefined;
   }
 
-  /** Resolves to the time that the hosts took to read their data. */
+  /** Scrubs one shard. Resolves to the milliseconds that the hosts took to verify their data. */
   async #scrub(shardId: ShardId): Promise<number> {
     const { env } = this.#options;
     let readMs = 0;
@@ -224,7 +238,10 @@ export class Scrubber {
     return { ...verdict, kind: isHidden ? "unchecked" : verdict.kind, index };
   }
 
-  /** At most one finding for the damaged replicas, and one for those that could not read their data. */
+  /**
+   * Makes all replicas verify their stored data. Returns at most one finding for the damaged replicas, and one for
+   * those that could not read their data.
+   */
   async #readData(shardId: ShardId, index: Index): Promise<Finding[]> {
     const shard = this.#view()?.db.shards.get(shardId);
     if (shard === undefined || index === 0) return [];
@@ -239,8 +256,8 @@ export class Scrubber {
   }
 
   /**
-   * There is no time limit, because the host itself gives up if reading makes no progress. A member that cannot be
-   * reached at all gets no verdict, just as it gets no hash.
+   * Polls one replica until it has verified its data. There is no time limit, because the host itself gives up if
+   * reading makes no progress. A member that cannot be reached at all gets no verdict, just as it gets no hash.
    */
   async #awaitData(shardId: ShardId, { replicaId, hostId }: Member, index: Index): Promise<DataAnswer> {
     const { env, source } = this.#options;
@@ -291,7 +308,10 @@ export class Scrubber {
     return none(`it did not reach index ${index} in time`);
   }
 
-  /** Shard 0 can still refuse the command, see master/db/update-scrub.ts. */
+  /**
+   * Quarantines the diverged replicas. If shard 0 rejects the command (master/db/update-scrub.ts) or it fails
+   * otherwise, an alert is recorded instead.
+   */
   async #quarantine(shardId: ShardId, { replicaIds, text: reason, index }: Checked): Promise<void> {
     const m = this.#view()?.db.shards.get(shardId)?.confirmed;
     if (m === undefined) return;
@@ -340,7 +360,10 @@ interface Member {
   readonly votes: boolean;
 }
 
-/** Sorted by id. A retired shard has no objects to compare. */
+/**
+ * Returns the ids of all shards to scrub, in ascending order. Deleted shards are left out, and so are shards that a
+ * split has retired, which have no objects to compare.
+ */
 function livingShards(db: MasterView): ShardId[] {
   const living: ShardId[] = [];
   for (let shardId = 1; shardId < db.nextShardId; shardId++) {
@@ -356,7 +379,7 @@ function dataMembers({ confirmed }: ShardRecord): Member[] {
   return [...of(confirmed?.voters, true), ...of(confirmed?.nonVotings, false)];
 }
 
-/** Undefined if the host does not report. */
+/** Returns the API address of a host, or undefined if the host is not reporting. */
 function apiOf(view: PlanView, hostId: HostId): string | undefined {
   return new CurrentReports(view).of(hostId)?.apiAddress || undefined;
 }

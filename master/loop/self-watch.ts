@@ -29,9 +29,15 @@ export interface WatchOptions {
 
 const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
-/** Below the detector's `probeTimeoutMs`, so that a move which succeeds does not interrupt this master. */
+/**
+ * Number of lost probes after which this master switches to another NATS server. They take less time than the
+ * detector's `probeTimeoutMs`, so that a successful switch does not interrupt this master.
+ */
 const MOVE_AFTER_PROBES = 3;
-/** Long enough for the hosts to try the other servers first, so that they find this master before it moves. */
+/**
+ * A master that hears no hosts of other machines switches to another NATS server after this many report intervals. That
+ * is long enough for the hosts to try the other servers first, and to find this master before it switches.
+ */
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;
 
@@ -96,7 +102,7 @@ export class SelfWatch {
         this.#probesOut += 1;
       } catch (error) {
         this.#probesOut = 0;
-        // Not connected. The bus status reports that already.
+        // The bus is not connected. The detector already learns that from the bus status.
         if (!isOpError(error)) throw error;
       }
     }

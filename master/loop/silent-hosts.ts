@@ -2,8 +2,9 @@
  * Sends API probes: asks the hosts that are silent on NATS which replicas they run. It asks on their API port, and also
  * through other hosts, because the link from this master may be broken. The detector gets the results.
  *
- * Invariants: an answer counts only if it has the id of the host and of the deployment. It is not a report: it keeps
- * masters from calling a quorum lost, giving up a replica or removing the host, and never causes an action.
+ * Invariants: an answer counts only if it has the ids of the host and of the deployment. An answer is not a report. It
+ * only keeps the masters from declaring a quorum lost, giving up a replica or removing the host, and never causes an
+ * action.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ASK_MS, askHost, RELAY_MS } from "../../shared/client/port.js";
@@ -15,7 +16,10 @@ import type { HostRecord } from "../db/index.js";
 import type { ApiProbe, FailureDetector } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
-/** Asks `host`, through `via` if that is given. Must settle within ASK_MS + RELAY_MS, and when `signal` aborts. */
+/**
+ * Probes `host`, through the host `via` if that is given. Must settle within ASK_MS + RELAY_MS, and when `signal`
+ * aborts.
+ */
 export type AskHost = (host: HostRecord, via: HostRecord | undefined, signal: AbortSignal) => Promise<HostAnswer>;
 
 export interface SilentHostsOptions {
@@ -44,7 +48,7 @@ interface PromiseWithEnd {
 
 export class SilentHosts {
   readonly #options: SilentHostsOptions;
-  /** Questions that wait for their turn, the next one first. */
+  /** Probes that are queued because too many are in flight. The first entry is sent next. */
   #waiting = new Map<HostId, Question>();
   readonly #open = new Map<HostId, Question & { readonly abort: AbortController }>();
   readonly #last = new Map<HostId, { readonly atMs: number; readonly hasAnswered: boolean }>();
@@ -56,7 +60,7 @@ export class SilentHosts {
     options.detector.expectApiProbes();
   }
 
-  /** Asks the silent hosts whose turn it is. Must be called in each cycle of a leader. */
+  /** Probes the silent hosts that are due for a probe. The leader must call this in each cycle. */
   poll(view: PlanView | undefined): void {
     if (view === undefined) return;
     const { reportIntervalMs, suspectMs } = view.config.timing;
@@ -75,7 +79,7 @@ export class SilentHosts {
     this.#advance();
   }
 
-  /** Asks these hosts before all others. Resolves when the detector has the results. */
+  /** Probes these hosts before all others. Resolves when the detector has the results. */
   async askNow(view: PlanView, hostIds: Iterable<HostId>): Promise<void> {
     const others = this.#waiting;
     const questions = [...new Set(hostIds)].flatMap((hostId) => this.#enqueue(view, hostId) ?? []);
@@ -122,7 +126,7 @@ export class SilentHosts {
     }
   }
 
-  /** Never rejects. */
+  /** Probes a host directly and through other hosts, and resolves to the first answer. Never rejects. */
   async #ask({ host, view }: Question, signal: AbortSignal): Promise<ApiProbe> {
     const through = async (via: HostRecord | undefined): Promise<ApiProbe> => {
       const { hostId, deploymentId, dataSetId, replicas } = await this.#options.ask(host, via, signal);
@@ -175,7 +179,7 @@ function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number
   return [...new Set([...apart.slice(0, RELAYS_MAX), ...ranked.slice(0, RELAYS_MAX)])].slice(0, RELAYS_MAX);
 }
 
-/** Asks over gRPC. The certificates are read at the first question. */
+/** Returns an `AskHost` that probes over gRPC. The certificates are read at the first probe. */
 export function askOverApi(options: ClientAccess): AskHost {
   let access: Access | undefined;
   return async ({ hostId, apiAddress }, via, signal) => {

@@ -27,7 +27,7 @@ export class UnverifiedSenders {
   readonly #env: UnverifiedOptions["env"];
   readonly #listedMs: number;
   readonly #hostIdOf: ReadonlyMap<string, (payload: Uint8Array) => string>;
-  /** The sender of the oldest message comes first. */
+  /** Ordered by the time of each sender's latest unverified message, oldest first. */
   readonly #senders = new Map<string, { readonly reason: string; readonly atMs: TimeMs }>();
 
   constructor({ env, deploymentId, reportIntervalMs }: UnverifiedOptions) {
@@ -65,7 +65,10 @@ export class UnverifiedSenders {
     return sender;
   }
 
-  /** Takes a message that the bus drops. Returns its alleged sender, "" if the message names none. */
+  /**
+   * Records a message that the bus has dropped for lack of a valid signature. Returns its alleged sender, or "" if the
+   * message names none.
+   */
   onRefused(message: BusMessage): string {
     const { subject, payload, unverified = "" } = message;
     const hostIdOf = this.#hostIdOf.get(subject);
