@@ -1,8 +1,9 @@
 /**
- * Moving the only master to another address raises the lineage of shard 0, after which masters only observe, as after a
- * recovery. A move loses nothing, so no operator has to review it.
+ * Confirms the new lineage of shard 0 after the only master has moved to another address. A move raises the lineage,
+ * after which the masters only observe until it is confirmed, as after a recovery. A move loses nothing, so no operator
+ * has to review it.
  *
- * Invariant: only the lineages of the move are confirmed. A recovery before or after it still needs its review.
+ * Invariant: only the lineages of the move are confirmed. A recovery before or after the move still needs its review.
  */
 import type { Env } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";

@@ -16,7 +16,10 @@ import { type MasterReplacement, supports } from "../db/index.js";
 import { addMaster, isJoining, nextMasterId, removeMaster, silentMs, whyMastersStay } from "./master-members.js";
 import type { Store } from "./store.js";
 
-/** A master counts as waiting for this long after it has said so. It says so twice a second. */
+/**
+ * A master without data counts as waiting for its replacement for this long after its last request. It sends a request
+ * twice a second.
+ */
 const WAITING_MS = 10_000;
 
 export interface EmptyOptions {
@@ -39,7 +42,7 @@ interface Rules extends Pick<EmptyOptions, "deadMs"> {
   readonly recorded: MasterReplacement | undefined;
 }
 
-/** The next change from the view of the leader; undefined = none is needed or possible. */
+/** Returns the leader's next step in replacing a master without data, or undefined if none is needed or possible. */
 export function nextEmptyStep(info: ClusterInfo, { deadMs, waiting, recorded }: Rules): EmptyStep | undefined {
   const { membership, lineage } = info;
   if (!info.isLeader || membership === undefined) return undefined;
@@ -53,14 +56,14 @@ export function nextEmptyStep(info: ClusterInfo, { deadMs, waiting, recorded }: 
   }
   const [oldId, raftAddress] = lost[0] ?? [];
   if (oldId === undefined || raftAddress === undefined) return undefined;
-  // One change at a time: a spare, or a master that an operator has added, may be about to take the place.
+  // Make one change at a time: a spare, or a master that an operator has added, may be about to replace the lost voter.
   if ([...membership.nonVotings.keys()].some((id) => isJoining(info, id))) return undefined;
   return { kind: "begin", replacement: { raftAddress, oldId, newId, lineage } };
 }
 
 export class EmptyMasters {
   readonly #options: EmptyOptions;
-  /** By address of a voter: when a master last said that it waits there. */
+  /** For each voter's address: when a master with an empty directory last asked to be replaced there. */
   readonly #askedMs = new Map<string, TimeMs>();
   /** Why the last step failed; empty if it succeeded. */
   #failure = "";
@@ -69,7 +72,7 @@ export class EmptyMasters {
     this.#options = options;
   }
 
-  /** A master says that it waits at this address with an empty directory. */
+  /** Records that a master waits at this address with an empty directory. */
   onAsked(raftAddress: string): void {
     const { env, store } = this.#options;
     const voters = [...(store.membership()?.voters.values() ?? [])];
@@ -78,8 +81,8 @@ export class EmptyMasters {
   }
 
   /**
-   * On the leader: the addresses of voters at which an empty master has recently been waiting, after the voter was last
-   * heard.
+   * On the leader: returns the addresses of voters at which a master with an empty directory is waiting. Its request
+   * must be recent, and newer than the last message from the voter.
    */
   list(): string[] {
     const { env, store } = this.#options;
@@ -92,7 +95,9 @@ export class EmptyMasters {
     });
   }
 
-  /** On the leader: what the replacement waits for; empty = nothing. */
+  /**
+   * On the leader: describes the state of a pending replacement for the status output, or returns "" if there is none.
+   */
   waiting(): string {
     const { store, deadMs } = this.#options;
     const step = this.#nextStep();

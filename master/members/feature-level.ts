@@ -20,7 +20,8 @@ export function levelOfAll(members: readonly Member[]): number {
 }
 
 /**
- * `members` and `hostsLevel` must be read in the same turn of the event loop as this call, so that they are current.
+ * Raises the feature level to the highest that all masters and hosts support. `members` and `hostsLevel` must be read
+ * in the same tick of the event loop as this call, so that they are current.
  */
 export async function raiseFeatureLevel(
   store: Pick<Store, "view" | "raiseFeatureLevel" | "commit">,
@@ -37,7 +38,7 @@ export async function raiseFeatureLevel(
   await store.commit({ ...event, subject: "", text, atMs: wallClockMs });
 }
 
-/** Logs the hosts that keep the level from rising or are too old for it, whenever that list changes. */
+/** Logs the hosts that keep the feature level from rising or are too old for it, whenever that list changes. */
 export class VersionLog {
   readonly #logger: Pick<Logger, "warn">;
   #lines: readonly string[] = [];

@@ -1,6 +1,6 @@
 /**
- * Decides which replica of shard 0 a master process runs: the one whose data is in its directory, the one that running
- * masters have added for its address, or, if no master has ever run, the one in the list of initial masters.
+ * Decides which replica of shard 0 a master process runs: the replica whose data is in its directory, the replica that
+ * running masters have added for its address, or, if no master has ever run, its entry in the list of initial masters.
  *
  * Invariants: an empty directory never takes the id of a member that may have voted. It never creates a second shard 0
  * while another one answers (BootstrapGuard detects those that do not answer at this moment).
@@ -43,10 +43,13 @@ export interface MasterPlace {
 }
 
 /**
- * `present`: replicas of shard 0 with data in the directory. Errors: DL_ERR_ALREADY_BOOTSTRAPPED (the running masters
- * do not know this address), DL_ERR_DATA_LOST (they know it, but its data is gone), DL_ERR_HOST_MISMATCH (the directory
- * belongs to another master), DL_ERR_INVALID_CONFIG (no master runs, and the list does not contain this one),
- * DL_ERR_NOT_LEADER (the running masters have no leader, so their answer is not reliable).
+ * Decides which replica of shard 0 this master starts, and how. `present` has the replicas of shard 0 with data in the
+ * directory. Throws:
+ * - DL_ERR_ALREADY_BOOTSTRAPPED if the running masters do not know this address;
+ * - DL_ERR_DATA_LOST if they know the address, but its data is gone;
+ * - DL_ERR_HOST_MISMATCH if the directory belongs to another master;
+ * - DL_ERR_INVALID_CONFIG if no master runs, and the list of initial masters does not contain this address;
+ * - DL_ERR_NOT_LEADER if the running masters have no leader, so their answer is not reliable.
  */
 export function identify(
   place: MasterPlace,
@@ -64,8 +67,8 @@ export function identify(
     const what = `${dataDir} is the directory of master ${own}, this is ${self}`;
     throw new OpError("DL_ERR_HOST_MISMATCH", what);
   }
-  // The master at this address was replaced by a new id, for example after it lost its votes. The directory starts
-  // again under the new id.
+  // The running masters may have replaced the member at this address by a new id, for example after it lost its votes.
+  // The old data is then deleted, and this master joins under the new id.
   const replaced =
     known?.led === true && here !== undefined && here.role === "nonVoting" && !present.includes(here.replicaId);
   return replaced ? { replicaId: here.replicaId, how: "join", removed: present } : restart;
@@ -101,8 +104,8 @@ function newcomer(place: MasterPlace, known: KnownMasters): MasterStart {
 }
 
 /**
- * True if the membership is still the one created from this list. Then the other masters know whether this one ever
- * ran.
+ * True if the membership is still the one that was created from `initial`. In that case the other masters know whether
+ * this master has ever run.
  */
 function isFirstMembership({ lineage, configChangeIndex, members }: KnownMasters, initial: readonly MasterMember[]) {
   if (lineage !== 0 || configChangeIndex > initial.length || members.length !== initial.length) return false;

@@ -1,6 +1,6 @@
 /**
  * Keeps the versions of the other masters, which they send when they connect, and refuses connections between masters
- * if one of them does not support the current feature level. A master that skipped unknown commands would permanently
+ * if either side does not support the current feature level. A master that skipped unknown commands would permanently
  * differ from the others.
  */
 import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
@@ -11,8 +11,8 @@ export class MasterBuilds implements PeerRules {
   readonly #levelInForce: () => number;
   readonly #builds = new Map<string, Build>();
   /**
-   * The level that is being proposed. Peers that do not support it are refused already, so that none reconnects with an
-   * older version meanwhile.
+   * The feature level that is being proposed, or 0. Peers that do not support it are refused already, so that no peer
+   * reconnects with an older version in the meantime.
    */
   #proposed = 0;
   #fault: OpError | undefined;
@@ -30,7 +30,9 @@ export class MasterBuilds implements PeerRules {
     return this.#fault;
   }
 
-  /** Undefined if the master at this address has not connected since this one started. */
+  /**
+   * Returns the version of the master at this address, or undefined if it has not connected since this master started.
+   */
   of(raftAddress: string): Build | undefined {
     return this.#builds.get(raftAddress);
   }

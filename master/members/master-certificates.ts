@@ -9,14 +9,20 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { MasterPeers } from "./master-peers.js";
 
 const ASK_MS = 10_000;
-/** The shorter interval applies after a master has not answered. A new leader has not heard from all masters yet. */
+/**
+ * Replaces `ASK_MS` as the poll interval after a master has not answered. That is common after an election, because a
+ * new leader has not heard from all masters yet.
+ */
 const ASK_AGAIN_MS = 2_000;
 
 export class MasterCertificates {
   readonly #env: Env;
   readonly #peers: MasterPeers;
   readonly #own: ExpiryWatch | undefined;
-  /** The last answers stay, because a master whose certificate has expired cannot be asked. */
+  /**
+   * The certificate expiry times of the other masters, by replica id. The last answer is kept, because a master whose
+   * certificate has expired cannot be asked anymore.
+   */
   readonly #others = new Map<number, CertificateExpiry>();
   readonly #warningsOfOthers = new Map<number, readonly string[]>();
   readonly #ports = new Set<() => string | undefined>();
@@ -29,12 +35,12 @@ export class MasterCertificates {
     this.#own = mutualTls && new ExpiryWatch(mutualTls, { ...env, metrics: noMetrics });
   }
 
-  /** Undefined without certificates. */
+  /** When this master's certificates expire; undefined if it has none. */
   get own(): CertificateExpiry | undefined {
     return this.#own?.current;
   }
 
-  /** Undefined if that master has not answered this one. */
+  /** When the certificates of another master expire; undefined if it has not answered this master yet. */
   of(replicaId: number): CertificateExpiry | undefined {
     return this.#others.get(replicaId);
   }
@@ -56,7 +62,7 @@ export class MasterCertificates {
     return this.#warningsOfOthers.get(replicaId) ?? [];
   }
 
-  /** Asks the other masters, unless it has just done so. Never rejects. */
+  /** Polls the other masters for their expiry times and warnings, unless the last poll was recent. Never rejects. */
   async refresh(): Promise<void> {
     if (this.#own === undefined || this.#env.now() < this.#askAtMs) return;
     this.#askAtMs = Number.POSITIVE_INFINITY;

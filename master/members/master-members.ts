@@ -17,10 +17,15 @@ import type { Store } from "./store.js";
 export interface MasterState extends MasterMember {
   readonly role: Role;
   readonly isLeader: boolean;
-  /** As far as this master can know: a leader hears from all live masters, a follower only from its leader. */
+  /**
+   * Whether this master hears from that master. A leader hears from all live masters, a follower only from its leader.
+   */
   readonly reachable: boolean;
   readonly lagEntries: number;
-  /** From the last connection; empty and 0 if it has not connected to this master. */
+  /**
+   * The version and feature level from that master's last connection to this master; empty and 0 if it has not
+   * connected.
+   */
   readonly version: string;
   readonly featureLevel: number;
   /** Its wall clock when it was started, in milliseconds since 1970; 0 if unknown. */
@@ -31,7 +36,7 @@ export interface MasterState extends MasterMember {
 const SILENT_MS = 2_000;
 /** Maximum lag, in entries, at which a new master is promoted. The engine checks again. */
 const LAG_MAX = 100;
-/** Time for a master that was added to learn of it, start, and answer. */
+/** Time that a newly added master gets to learn that it was added, to start, and to answer. */
 const JOIN_MS = 20_000;
 const STEP = { timeoutMs: 5_000 };
 const NOT_TOLD: Build = { version: "", featureLevel: 0 };
@@ -43,7 +48,10 @@ function apiAddressOf(raftAddress: string, initial: readonly MasterMember[]): st
   return portAbove(raftAddress, 1);
 }
 
-/** All masters from the view of this one. Until its replica has applied anything, these are the `initial` ones. */
+/**
+ * Returns all masters as this master sees them. Until its replica has applied a membership, these are the `initial`
+ * masters.
+ */
 export function mastersOf(store: Store, initial: readonly MasterMember[]): MasterState[] {
   const info = store.info();
   const { membership } = info;
@@ -68,13 +76,13 @@ function isHeard(progress: MemberProgress | undefined): boolean {
   return progress !== undefined && progress.match > 0 && progress.silentMs < SILENT_MS;
 }
 
-/** On the leader: true if it hears this master, which has nearly all entries. */
+/** On the leader: true if the given master responds, and is at most `LAG_MAX` entries behind. */
 export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
   const progress = info.progress.find((p) => p.replicaId === replicaId);
   return isHeard(progress) && info.commit - (progress?.match ?? 0) <= LAG_MAX;
 }
 
-/** On the leader: how long it has not heard from this master. The time starts again with each leadership. */
+/** On the leader: how long it has not heard from the given master. The time restarts at each change of leader. */
 export function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
   return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
 }
@@ -84,7 +92,7 @@ export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
   return silentMs(info, replicaId) < JOIN_MS;
 }
 
-/** Why the leader must not replace masters by itself; empty = it may. */
+/** Returns why the leader must not replace masters automatically, or "" if it may. */
 export function whyMastersStay(store: Pick<Store, "view" | "lineage">): string {
   const { deploymentId, scheduler, confirmedLineage } = store.view();
   if (deploymentId === 0) return "the deployment is not initialised";

@@ -1,6 +1,4 @@
-/**
- * Calls from the leading master to the other masters, about what each has on its own machine: backups and certificates.
- */
+/** Calls from the leading master to the other masters, to query their local state: backups and certificates. */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { Connection } from "../../shared/client/hosts/connection.js";
 import { HostLink, limitOf } from "../../shared/client/hosts/host-link.js";
@@ -8,7 +6,9 @@ import { OpError } from "../../shared/errors.js";
 import type { Method } from "../../shared/wire/index.js";
 import type { MasterState } from "./master-members.js";
 
-/** Below the default timeout of clients, who wait for these calls. */
+/**
+ * Timeout of a call to another master. It is below the default timeout of admin clients, which wait for these calls.
+ */
 const TIMEOUT_MS = 5_000;
 
 export type PeerAnswer<Reply> = { readonly master: MasterState } & (
@@ -37,7 +37,10 @@ export class MasterPeers {
     return this.others().map((master) => this.ask(master, method, request));
   }
 
-  /** Fails immediately for a master that the leader of shard 0 cannot reach. Never rejects. */
+  /**
+   * Calls one other master. The answer is an immediate error for a master that the leader of shard 0 cannot reach.
+   * Never rejects.
+   */
   async ask<Request, Reply>(
     master: MasterState,
     method: Method<Request, unknown, never, Reply, false>,

@@ -25,7 +25,7 @@ import type { Store } from "./store.js";
 
 /** Interval at which a waiting spare asks the masters whether it is needed. */
 export const SPARE_POLL_MS = 5_000;
-/** A spare counts as running for this long after it has asked. */
+/** A spare counts as running for this long after its last poll. */
 const RUNNING_MS = 3 * SPARE_POLL_MS;
 /**
  * A running spare that was abandoned is not preferred for this long, so that two broken spares do not alternate
@@ -60,7 +60,10 @@ export interface SpareState {
 }
 
 interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
-  /** Spares that are known to run. Those of versions before 0.3 do not say so, and are tried in turn. */
+  /**
+   * Spares that are known to run. Spares of versions before 0.3 do not announce themselves, so they are tried one after
+   * another.
+   */
   readonly running?: readonly string[];
   /** Addresses that this master has added or removed. */
   readonly tried?: readonly string[];
@@ -71,7 +74,7 @@ interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
   readonly successorId?: ReplicaId | undefined;
 }
 
-/** The next change from the view of the leader; undefined = none is needed or possible. */
+/** Returns the leader's next step in replacing a dead master by a spare, or undefined if none is needed or possible. */
 export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | undefined {
   const { membership } = info;
   const { spares, wanted, running = [], tried = [] } = rules;
@@ -86,8 +89,8 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
   const failed =
     raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
-  // The failed spare stays until the next one is added. If the dead master has already been removed, only the failed
-  // spare shows a new leader that a replacement is unfinished.
+  // A spare that failed to join stays a member until the next spare is added. If the dead master has already been
+  // removed, only the failed spare shows a new leader that a replacement is unfinished.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
   if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
     return { kind: "remove", ...failed };
@@ -115,7 +118,7 @@ function freeSpares(membership: Membership, spares: readonly string[]): string[]
 
 /**
  * True if the promotion of a spare must wait, because it would raise the quorum while a voter is silent. That voter
- * either returns or is removed first. A new leader needs `deadMs` again to find it dead.
+ * either returns or is removed first. A new leader has to wait `deadMs` again before it considers the voter dead.
  */
 export function isPromotionEarly(info: ClusterInfo): boolean {
   return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
@@ -123,7 +126,7 @@ export function isPromotionEarly(info: ClusterInfo): boolean {
 
 export class SpareMasters {
   readonly #options: SpareOptions;
-  /** By address: the last time at which the spare asked, and at which this master added or removed it. */
+  /** By a spare's address: when the spare last polled, and when this master last added or removed it. */
   readonly #askedMs = new Map<string, TimeMs>();
   readonly #triedMs = new Map<string, TimeMs>();
 
@@ -131,7 +134,7 @@ export class SpareMasters {
     this.#options = options;
   }
 
-  /** A process says that it is the spare at this address, and waits. This only decides which spare is tried first. */
+  /** Records that the spare at this address is running and waiting. This only decides which spare is tried first. */
   onAsked(raftAddress: string): void {
     if (this.#options.spares.includes(raftAddress)) this.#askedMs.set(raftAddress, this.#options.env.now());
   }
@@ -145,7 +148,7 @@ export class SpareMasters {
     });
   }
 
-  /** On the leader: what the replacement of a master waits for; empty = nothing. */
+  /** On the leader: describes what the replacement of a master waits for, or returns "" if nothing is pending. */
   waiting(): string {
     const info = this.#options.store.info();
     if (!info.isLeader || this.#options.spares.length === 0) return "";
@@ -164,7 +167,10 @@ export class SpareMasters {
     return texts.join("; ");
   }
 
-  /** On the leader: makes the next change of the masters, also for those that operators add. */
+  /**
+   * On the leader: takes the next step in replacing a dead master, and promotes a new master that has caught up, even
+   * if an operator has added it.
+   */
   async advance(): Promise<void> {
     const { store, spares } = this.#options;
     await this.#replace();
@@ -175,7 +181,7 @@ export class SpareMasters {
     return this.#options.env.now() - (times.get(raftAddress) ?? Number.NEGATIVE_INFINITY) < withinMs;
   }
 
-  /** A failure is retried in the next cycle. */
+  /** Adds a spare or removes a master, if that is due. A failure is retried in the next cycle. */
   async #replace(): Promise<void> {
     const { env, store, ...rules } = this.#options;
     if (rules.spares.length === 0 || whyMastersStay(store) !== "") return;

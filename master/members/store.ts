@@ -100,7 +100,7 @@ export class Store {
     }
   }
 
-  /** Used to change the membership of shard 0. */
+  /** The NodeHost that runs this master's replica. It is used to change the membership of shard 0. */
   get host(): NodeHost {
     return this.#host;
   }
@@ -119,19 +119,20 @@ export class Store {
   }
 
   /**
-   * One shard of `view()`. Prefer it for frequent reads while commands are applied, because each view causes copies.
+   * One shard of `view()`. Prefer it for frequent reads while commands are applied, because taking a view forces later
+   * commands to copy state.
    */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#db.shard(shardId);
   }
 
-  /** The feature level of `view()`, without the copies that a view causes. */
+  /** The feature level of `view()`. Reading it takes no view, and so causes no copying of state. */
   get featureLevel(): number {
     return this.#db.featureLevel;
   }
 
   leadership(): Leadership {
-    // Called for every report, so it avoids `info()`.
+    // This is called for every report, so it avoids the more expensive `info()`.
     try {
       const { leaderId, term } = this.#host.getLeaderId(MASTER_SHARD) ?? NO_LEADER;
       return { leading: leaderId === this.#replicaId, leaderId, term };
@@ -159,7 +160,10 @@ export class Store {
     return this.#builds.of(raftAddress);
   }
 
-  /** Cannot be undone. From the call on, this master refuses others that do not support the level. */
+  /**
+   * Raises the feature level, which cannot be undone. From the call on, this master refuses connections of masters that
+   * do not support the level.
+   */
   raiseFeatureLevel(level: number): Promise<number> {
     return this.#builds.whileProposing(level, () => this.commit({ kind: "setFeatureLevel", level }));
   }
@@ -219,7 +223,7 @@ export class Store {
     return new OpError(isErrorCode(word) ? word : "DL_ERR_REPLICA_FENCED", `${who}: ${fault}`);
   }
 
-  /** Lets another master lead, with a leadership transfer if possible. */
+  /** Gives up the leadership, with a leadership transfer if possible. */
   async stepDown(): Promise<void> {
     await this.#host.drain({ timeoutMs: HANDOVER_TIMEOUT_MS });
   }
@@ -229,7 +233,10 @@ export class Store {
   }
 }
 
-/** Refuses the directory of a NodeHost, because the master would run the shards in it. */
+/**
+ * Returns the ids of the replicas of shard 0 that have data in the directory. Throws if the directory belongs to an
+ * ordinary host, because the master would run the shards in it.
+ */
 function replicasHere(host: NodeHost, directory: string): ReplicaId[] {
   const { logInfo } = host.getNodeHostInfo();
   if (logInfo.some((log) => log.shardId !== MASTER_SHARD)) {
