@@ -1,4 +1,7 @@
-/** The `drumline` command as `drumline dev` starts it: a host also lists the source files that it loads. */
+/**
+ * The entry point with which `drumline dev` starts its processes. It runs the `drumline` command, and on a host also
+ * records the source files that are loaded.
+ */
 import { appendFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { trackLoadedFiles } from "./dev/loaded-files.js";

@@ -77,8 +77,8 @@ export function isDryRun({ yes, dryRun }: Confirmation): boolean {
 }
 
 /**
- * The exit code of an irreversible command. It is 1 if --yes is missing, so that a script does not assume that the
- * command was executed; --dry-run asks for the plan alone, and gets 0.
+ * Returns the exit code of an irreversible command. It is 1 if --yes is missing, so that a script does not assume that
+ * the command was executed. With --dry-run it is 0, because only the plan was requested.
  */
 export function orderCode({ yes, dryRun }: Confirmation): number {
   return yes === true || dryRun === true ? EXIT.ok : EXIT.failed;
@@ -120,7 +120,7 @@ export async function tell(output: Output, result: OrderResult): Promise<void> {
   else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
 }
 
-/** With --wait it prints a line whenever a member has left. */
+/** Drains hosts. With --wait it prints a line whenever a member has left them. */
 export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
   const { output, admin } = call;
   const hostIds = await order(call, { words, wanted: "draining", flags }, (ids, options) =>
@@ -166,8 +166,8 @@ export async function acknowledge(
   words: readonly string[],
   flags: HostFlags & { readonly undo?: boolean },
 ): Promise<void> {
-  // A new host often has the name and the address of the one that it replaces. Only a host that is not reporting can be
-  // declared lost.
+  // Resolve names among the silent hosts first. A new host often has the name and the address of the host that it
+  // replaces, and only a host that is not reporting can be declared lost.
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const narrowed = words.map((word) => {
     const [only, other] = silent.filter(({ labels, raftAddress }) =>
@@ -178,7 +178,7 @@ export async function acknowledge(
   const hostIds = await hostIdsOf(admin, narrowed, flags.machine);
   const undo = flags.undo === true;
   await admin.acknowledgeLoss(hostIds, { undo, ...audit(flags) });
-  // The reason says whether the host still answers on its API port.
+  // Show each host's `reason`, which says whether the host still answers on its API port.
   const reasons = new Map((undo ? [] : await admin.hosts()).map(({ hostId, reason }) => [hostId, reason]));
   const plan = hostIds.map((hostId) => {
     return undo
@@ -234,7 +234,7 @@ export async function deleteShard({ output, admin }: Call, word: string, flags: 
   return confirmedCode(output, flags);
 }
 
-/** The names in `--json` that differ from those of the options. */
+/** Maps option names to the field names in the `--json` output, where the two differ. */
 const FIELDS: Readonly<Record<string, string>> = { nonVoters: "nonVotings", place: "placement" };
 
 /** Changes the named shard, or all that match the selection. */
@@ -281,7 +281,7 @@ export interface MoveFlags extends OrderFlags {
   readonly to: string;
 }
 
-/** With --wait the exit code is 1 unless the move was done. */
+/** Moves a replica to another host. With --wait the exit code is 1 unless the move was done. */
 export async function moveReplica(
   { output, admin }: Call,
   word: string,
@@ -301,7 +301,7 @@ export interface LeadFlags extends OrderFlags {
   readonly on: string;
 }
 
-/** Waits until the replica leads, for at most --timeout. */
+/** Transfers the leadership of a shard, and waits until the chosen replica leads, for at most --timeout. */
 export async function moveLeader({ output, admin, timeoutMs }: Call, word: string, flags: LeadFlags): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {

@@ -20,7 +20,10 @@ interface NewShard {
 /** No progress is printed for a creation that finishes within this time. */
 const QUIET_MS = 3_000;
 const POLL_MS = 100;
-/** These errors are ignored, because the next leading master continues the creation. */
+/**
+ * Errors that occur while the masters fail over. They are ignored, because the next leading master continues the
+ * creation.
+ */
 const BETWEEN_MASTERS: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT"];
 
 export function withWaitFlags(command: Command, until: string): Command {
@@ -34,8 +37,8 @@ export function waits(output: Output, { wait, dryRun }: WaitFlags): boolean {
 }
 
 /**
- * Polls the shards, and prints what they are waiting for. Shards that `readShards` omits are healthy. Rejects with
- * DL_ERR_SHARD_NOT_FOUND if one is deleted meanwhile.
+ * Polls until every new shard has a leader, and prints what they are waiting for. Shards that `readShards` omits are
+ * healthy. Rejects with DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
  */
 export async function untilCreated(
   { output, admin }: Pick<Call, "output" | "admin">,
@@ -50,7 +53,7 @@ export async function untilCreated(
     const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
     const [first] = left;
     if (first === undefined) return "";
-    // A shard that does not exist yet has no reason of its own.
+    // A shard that does not exist yet has the id 0. The reason for its delay is then in the masters' status.
     const reason = first.shardId === 0 ? (await admin.detailed.status()).reason || first.reason : first.reason;
     return `${left.length} of the shards: ${reason}`;
   };

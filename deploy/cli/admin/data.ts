@@ -37,7 +37,7 @@ export interface ShrinkFlags extends DataFlags {
   readonly yes?: boolean;
 }
 
-/** Returns exit code 1 if the directory has a problem. */
+/** Prints what a stopped host's data directory contains. Returns exit code 1 if the directory has a problem. */
 export async function runInspect(output: Output, flags: DataFlags): Promise<number> {
   const found = await inspectData(placeOf(flags));
   const code = found.problems.length === 0 ? EXIT.ok : EXIT.failed;

@@ -43,7 +43,7 @@ export interface KvCall {
   readonly timeoutMs: number;
 }
 
-/** Resolves to the exit code: 1 if the key does not exist, or if the comparison failed. */
+/** Runs one read or write. Resolves to the exit code: 1 if the key does not exist, or if the comparison failed. */
 export async function runKv(output: Output, admin: MasterClient, call: KvCall): Promise<number> {
   const { api } = call.flags;
   const route = api === undefined ? routeOf(admin) : () => Promise.resolve([api]);
@@ -113,7 +113,10 @@ function shownText(bytes: Uint8Array): string {
 
 const APPS = ["kv", "kv-disk"];
 
-/** Checks the app, because another one would misinterpret the command. */
+/**
+ * Resolves a shard's name or id to its id. Unless --api is given, it also checks that the shard runs a key-value app,
+ * because any other app would misinterpret the command.
+ */
 async function shardOf(
   admin: MasterClient,
   { shard, flags }: { readonly shard: string; readonly flags: { readonly api?: string } },
@@ -149,7 +152,10 @@ async function get(output: Output, client: ShardClient, { shardId, call, near }:
   return value === undefined ? EXIT.failed : EXIT.ok;
 }
 
-/** JSON cannot contain arbitrary bytes, so a value that is not valid UTF-8 is encoded in base64. */
+/**
+ * Returns the JSON fields for a value. JSON cannot contain arbitrary bytes, so a value that is not valid UTF-8 is
+ * encoded in base64.
+ */
 export function valueFields(value: Uint8Array | undefined): {
   readonly value: string | null;
   readonly valueBase64?: string;

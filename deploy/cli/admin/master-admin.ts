@@ -31,9 +31,9 @@ export async function removeMaster(call: Call, word: string, flags: MasterOrderF
 }
 
 /**
- * With another address the new master joins and becomes a voter before the old one is removed, unless the old one is
- * dead and that vote would raise the quorum. With the same address, after the loss of a disk, the old one is removed
- * first, because an address can belong to only one member.
+ * Replaces a master. If the new master has a different address, it joins and becomes a voter before the old master is
+ * removed, unless the old master is dead and the new vote would raise the quorum. If the address is the same, as after
+ * the loss of a disk, the old master is removed first, because an address can belong to only one member.
  */
 export async function replaceMaster(
   call: Call,
@@ -70,15 +70,18 @@ export async function replaceMaster(
   return confirmedCode(call.output, flags);
 }
 
-/** The command cannot know how the deployment runs its masters. */
+/**
+ * Returns the end of a hint on how to start a new master. It names both ways, because the command cannot know how the
+ * deployment runs its masters.
+ */
 function howToStart(raftAddress: string): string {
   const alone = `drumline master --raft-address ${raftAddress} --data <an empty directory>`;
   return `, unless it is already running: use drumline serve on its machine, or for a standalone master, ${alone}`;
 }
 
 /**
- * True if the master is unreachable, and the number of voters is odd. It asks twice, because a leader that has just
- * been elected has not heard from the others yet.
+ * True if the old master must be removed before its replacement votes: it is unreachable, and the number of voters is
+ * odd. It asks twice, because a leader that has just been elected has not heard from the others yet.
  */
 async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {
@@ -132,7 +135,10 @@ async function change({ output, admin }: Call, { action, raftAddress, flags }: C
   await tell(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
 }
 
-/** Waits up to the timeout of the command, because somebody must start the new master. */
+/**
+ * Waits until the new master is a voter. It gives up after the command's timeout, because somebody has to start that
+ * master by hand.
+ */
 async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: string): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   for (;;) {
@@ -155,7 +161,7 @@ function confirmed(flags: MasterOrderFlags): OrderFlags {
   return { ...flags, dryRun: isDryRun(flags) };
 }
 
-/** A port alone means this machine, as in `drumline init`. */
+/** Parses a Raft address. A port alone means 127.0.0.1, as in `drumline init`. */
 function addressOf(word: string): string {
   return /^\d+$/.test(word) ? `127.0.0.1:${word}` : word;
 }

@@ -25,7 +25,10 @@ export interface RecoverFlags extends OrderFlags {
   readonly deployment?: string;
 }
 
-/** `settings`: settings of the master that will run in the directory. */
+/**
+ * Runs the form of the command that the flags select. `settings` are those of the master that will run in the
+ * directory.
+ */
 export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
   const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
   if (ways !== 1) throw invalid("specify one of --from <backup>, --survivor, --confirm");
@@ -78,7 +81,10 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
   return confirmedCode(output, flags);
 }
 
-/** The deployment id must be typed, so that nobody confirms the wrong deployment. */
+/**
+ * Confirms a recovery of the masters. The operator must type the deployment id, so that nobody confirms the wrong
+ * deployment.
+ */
 async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<void> {
   const looked = await admin.confirmRecovery({ dryRun: true, ...audit(flags) });
   const { deploymentId, lineage } = looked;

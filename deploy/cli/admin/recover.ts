@@ -74,14 +74,20 @@ function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[]
   return words.map((shard) => ({ shard, survivor }));
 }
 
-/** Requires the number of shards instead of "y", so that the operator has read it. */
+/**
+ * Asks for confirmation. The operator must type the number of shards instead of "y", which ensures that the number was
+ * read.
+ */
 async function confirm(shards: number): Promise<void> {
   const words = `recover ${shards}`;
   const typed = await ask(`type "${words}" to continue: `, "--yes <hash>, with the hash that --dry-run prints");
   if (typed !== words) throw invalid(`you typed ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
 }
 
-/** Rejects if one of the operations was not successful. */
+/**
+ * Waits until these operations have ended. `operations` maps operation ids to shard ids. Rejects if an operation failed
+ * or was canceled.
+ */
 async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<number, number>): Promise<void> {
   const open = new Map(operations);
   const failed: string[] = [];

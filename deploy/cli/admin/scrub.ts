@@ -11,7 +11,10 @@ export interface ScrubFlags extends OrderFlags {
   readonly release?: boolean;
 }
 
-/** Without names all shards are compared. Returns exit code 1 if states differ, data is damaged, or the run is incomplete. */
+/**
+ * Scrubs the named shards, or all if none is named. Returns exit code 1 if states differ, data is damaged, or the scrub
+ * is incomplete.
+ */
 export async function scrubShards(call: Call, words: readonly string[], flags: ScrubFlags): Promise<number> {
   const { output, admin } = call;
   if (flags.release === true) return await release(call, words, flags);
@@ -35,7 +38,10 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
   return whole && findings.every((f) => f.verdict === "unchecked") ? EXIT.ok : EXIT.failed;
 }
 
-/** A shard that cannot be compared, such as one with a single replica, is neither equal nor a failure. */
+/**
+ * Summarizes a scrub in one line. A shard that cannot be compared, for example because it has a single replica, counts
+ * neither as equal nor as failed.
+ */
 export function scrubSummary({
   total,
   equal,

@@ -9,7 +9,10 @@ export interface DefaultsFlags extends MemberFlags, OrderFlags {
   readonly reset?: boolean;
 }
 
-/** The options have no default values, because the masters fill in those that are absent. */
+/**
+ * Adds the options for member counts and placement to a command. They have no default values, because the masters fill
+ * in those that are absent.
+ */
 export function withMemberFlags(command: Command): Command {
   return command
     .option("--voters <number>", "voters per shard (default: 3, or the value set by `shard defaults`)")

@@ -32,7 +32,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   const allNotes = [stalledReplicas, shardNotes, heapNotes, diskNotes, networkNotes, hostNotes, overloadNotes];
   await output.learnNames([status.reason, ...allNotes]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
-  // The reason of a pause already begins with the mode.
+  // If the scheduler is paused, `reason` already begins with the mode, so the mode is not repeated.
   const modeText = reason === "" ? mode : `${reason.startsWith(`${mode}: `) ? "" : `${mode}: `}${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
   output.line(
@@ -193,7 +193,7 @@ export async function showOperations(output: Output, admin: MasterClient, flags:
   );
 }
 
-/** Rejects with DL_ERR_OPERATION_NOT_FOUND. */
+/** Finds an open or finished operation by its id. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
 async function operationOf(admin: MasterClient, word: string): Promise<MasterOperation> {
   const found = (await admin.operations({ finished: true })).find((o) => String(o.operationId) === word);
   if (found === undefined) throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `operation ${word}, open or remembered`);
@@ -218,7 +218,7 @@ export async function waitForOperation(output: Output, admin: MasterClient, word
   return ended.state === "done" ? EXIT.ok : EXIT.failed;
 }
 
-/** Rejects with DL_ERR_OPERATION_NOT_FOUND. */
+/** Prints one operation with its steps and history. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
 export async function showOperation(output: Output, admin: MasterClient, word: string): Promise<void> {
   const found = await operationOf(admin, word);
   if (output.json) {

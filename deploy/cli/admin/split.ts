@@ -12,7 +12,7 @@ export interface SplitFlags extends OrderFlags {
   readonly wait?: boolean;
 }
 
-/** With --wait the exit code is 1 if the split is aborted. */
+/** Splits a shard. With --wait the exit code is 1 if the split is aborted. */
 export async function splitShard(
   { output, admin }: Call,
   shard: string,

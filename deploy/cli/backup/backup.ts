@@ -19,7 +19,7 @@ export interface BackupFlags {
   readonly wait: boolean;
 }
 
-/** Returns exit code 1 if the backup is incomplete. */
+/** Starts a backup, or downloads one. Returns exit code 1 if the backup is incomplete. */
 export async function createBackup(call: Call, flags: BackupFlags): Promise<number> {
   const { output, admin } = call;
   const mastersOnly = flags.mastersOnly === true;
@@ -59,7 +59,10 @@ function report(output: Output, { id, directory, entries, failed, pruned, warnin
   return failed === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** Programs expect the JSON form of Protobuf here: numbers are strings, and default values are left out. */
+/**
+ * Converts a backup entry to the JSON form of Protobuf, which programs expect here: numbers are strings, and default
+ * values are left out.
+ */
 function entryJson(entry: object): object {
   const fields = Object.entries(entry).filter(([, value]) => value);
   return Object.fromEntries(fields.map(([name, value]) => [name, typeof value === "number" ? String(value) : value]));
@@ -88,7 +91,7 @@ async function backupsOfMasters({ admin, output }: Call, directory = ""): Promis
   return backups;
 }
 
-/** A local directory is listed without the masters. */
+/** Lists the backups in a directory. A local directory is read directly; otherwise the masters are asked. */
 async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
   if (directory === undefined) return await backupsOfMasters(call);
   if (!existsSync(directory)) {

@@ -17,7 +17,7 @@ import { StoredBackup } from "./stored.js";
 
 type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => void;
 
-/** `to` must be new or empty. After a failure it is empty again. */
+/** Downloads a new backup into the directory `to`, which must be new or empty. After a failure it is empty again. */
 export async function download(
   { admin }: Call,
   to: string,
@@ -36,7 +36,8 @@ export async function download(
     let part = await next();
     await writeStarted(createRealFiles(), directory, { shards: part.total, mastersOnly });
     while (part.manifest === "") part = part.description === "" ? await next() : await receive(directory, part, next);
-    // The master records the backup before it ends the call, and only then accepts the next one.
+    // Wait for the end of the call. The master records the backup before it ends the call, and accepts another backup
+    // only after that.
     await parts.next();
     return { ...(await complete(directory, part.manifest)), id: part.id, done: part.done, total: part.total };
   } catch (error) {
@@ -59,8 +60,8 @@ async function prepare(directory: string): Promise<void> {
 }
 
 /**
- * Writes one export, and resolves to the part after it. The master abandons an export by sending a part of something
- * else.
+ * Writes one export to disk, and resolves to the first message after its data. If that message lacks `isSaved`, the
+ * master has abandoned the export, and the export is removed.
  */
 async function receive(directory: string, first: BackupPart, next: () => Promise<BackupPart>): Promise<BackupPart> {
   const files = createRealFiles();
@@ -84,7 +85,8 @@ async function complete(directory: string, text: string) {
   const { entries, warnings } = manifest;
   const stored = await StoredBackup.local(directory);
   for (const { shardId, checked } of entries) {
-    // An earlier cut of its keyspace may have left an export that is inconsistent with the others.
+    // Remove the export of a shard that failed. An earlier attempt to export its keyspace may have left an export that
+    // is inconsistent with the others.
     if (checked) await stored.verify(shardId);
     else await files.remove(path.join(directory, exportName(shardId)));
   }

@@ -1,6 +1,7 @@
 /**
- * `drumline restore --as`: makes a new keyspace or shard from a backup, beside the running ones. This process reads the
- * backup, rewrites each snapshot for its new shard, and sends it to the host that the masters have chosen.
+ * `drumline restore --as`: restores part of a backup as a new keyspace or shard (the "copy"), beside the running ones.
+ * This process reads the backup, rewrites each snapshot for its new shard, and sends it to the host that the masters
+ * have chosen.
  *
  * Invariants: nothing is created before every export that the copy needs was read completely. The masters keep all
  * progress, so the same command continues after an interruption, and clients see the copy only when it is complete.
@@ -26,7 +27,10 @@ import { upload } from "./restore-upload.js";
 import { keyspaceIn, StoredBackup } from "./stored.js";
 
 const IMPORT_MS = 3_600_000;
-/** A replica whose config change index is 0 counts as one that has not joined yet. */
+/**
+ * The empty membership for a restored snapshot. Its config change index is 1, because a replica with index 0 counts as
+ * not having joined yet.
+ */
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
 export interface CopyFlags extends OrderFlags, MemberFlags {
@@ -37,18 +41,18 @@ export interface CopyFlags extends OrderFlags, MemberFlags {
   readonly storage?: string;
 }
 
-/** A keyspace or a shard of a backup. */
+/** The keyspace or shard in a backup that is to be restored. */
 export interface Original {
   /** For example "keyspace main". */
   readonly what: string;
   readonly spec: ShardSpec;
   readonly shardIds: readonly ShardId[];
-  /** Absent if the ranges are equal. */
+  /** The first hash slot of each shard. Absent if all slot ranges have the same size. */
   readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
 }
 
-/** A copy whose exports are verified. */
+/** A prepared restore of one keyspace or shard. Its exports have been verified. */
 export interface Copy {
   readonly backup: StoredBackup;
   readonly original: Original;
@@ -57,7 +61,7 @@ export interface Copy {
   readonly exportedAtMs: number;
 }
 
-/** It overwrites nothing, so it needs no --yes. */
+/** Restores a keyspace or shard under a new name. This overwrites nothing, so it needs no --yes. */
 export async function restoreAs(call: Call, name: string, flags: CopyFlags): Promise<number> {
   const { output, admin } = call;
   const backup = await StoredBackup.open(call, flags.from);
@@ -106,7 +110,10 @@ export function shardOriginal({ shardId, spec }: { readonly shardId: ShardId; re
   return { what: `shard ${shardId}`, spec, shardIds: [shardId], isKeyspace: false };
 }
 
-/** Clients reach objects only through a keyspace, so the copy of one shard of objects is a keyspace, too. */
+/**
+ * Verifies the exports of `original`, and builds the restore request. Clients reach objects only through a keyspace, so
+ * a single shard of objects is restored as a keyspace too.
+ */
 export async function prepareCopy(
   backup: StoredBackup,
   original: Original,
@@ -137,7 +144,10 @@ export async function prepareCopy(
   return { backup, original, order, holdsObjects, exportedAtMs };
 }
 
-/** Throws DL_ERR_VERSION if the masters cannot keep the ranges of the original. */
+/**
+ * Throws DL_ERR_VERSION if the original keyspace has unequal slot ranges, and the feature level is too low to restore
+ * them.
+ */
 export async function checkRanges({ admin }: Call, { original }: Copy): Promise<void> {
   if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
   const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.beginSplit)} or later`;
@@ -145,8 +155,9 @@ export async function checkRanges({ admin }: Call, { original }: Copy): Promise<
 }
 
 /**
- * A copy of objects keeps its storage, also with another app. With --everything, shards without objects have no storage
- * to change.
+ * Returns the app of the restored shards. Objects keep their storage kind (disk or memory) unless --storage is given,
+ * even if the app changes. Shards without objects have no storage to change: --storage is an error for a single such
+ * shard, and is ignored for them with --everything.
  */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: CopyFlags): string {
   if (holdsObjects) return appWith(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
@@ -181,7 +192,10 @@ export function momentLines({ backup, original, order, holdsObjects }: Copy): st
   ];
 }
 
-/** Uploads the exports that the copy still lacks, and resolves to its shards when they have all their voters. */
+/**
+ * Uploads the exports that the restore still lacks, and resolves to the new shard ids when all shards have all their
+ * voters.
+ */
 export async function fill(call: Call, copy: Copy, options: { reason: string; finish: boolean }): Promise<ShardId[]> {
   const waiting = new Waiting(call.output);
   const sent = new Set<ShardId>();
@@ -204,7 +218,10 @@ export async function fill(call: Call, copy: Copy, options: { reason: string; fi
   }
 }
 
-/** Both storages have the same payload, so only the description of the snapshot changes. Undefined if the storage stays. */
+/**
+ * Returns the snapshot fields that change if objects are restored into the other storage kind, or undefined if the
+ * storage stays. Disk and memory storage have the same payload, so only the snapshot's metadata changes.
+ */
 async function movedOf({ backup, original, order, holdsObjects }: Copy, from: ShardId) {
   const storage = storageOf(order.app);
   if (!holdsObjects || storage === storageOf(original.spec.app)) return undefined;
@@ -219,13 +236,13 @@ async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: Co
   const { app } = copy.order;
   const from = original.shardIds[all.indexOf(shard)] ?? 0;
   const shardIds = new Map(original.shardIds.map((old, at) => [old, all[at]?.shardId ?? 0]));
-  // The new shard has no past members. Their ids may be those of another deployment.
+  // The new shard starts without past members, because the ids in the backup may be those of another deployment.
   const membership = { ...NO_MEMBERS, removed: new Set<number>() };
   const moved = await movedOf(copy, from);
   const header = { shardId, replicaId, membership, ...(moved && { disk: moved.disk }) };
   const payload = (bytes: AsyncIterable<Uint8Array>) => (holdsObjects ? copiedPayload(bytes, shardIds) : bytes);
   const { description } = await backup.verify(from);
-  // The exported replica may have been non-voting.
+  // Clear `isNonVoting`, because the export may come from a non-voting replica.
   const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });
   await upload(call, {
     apiAddress,

@@ -128,7 +128,8 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
 }
 
 /**
- * Declares unreachable hosts lost, and confirms rebuilt masters. Resolves to a description of what it is waiting for.
+ * Declares unreachable hosts lost, and confirms rebuilt masters. Resolves to a description of what is still pending, or
+ * to undefined when both are done.
  */
 async function settleHosts({ call: { admin }, flags }: Restoring, status: DetailedStatus): Promise<string | undefined> {
   const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
@@ -149,7 +150,10 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   }
 }
 
-/** Requests the restore of the lost shards. Resolves to a description of what it is waiting for. */
+/**
+ * Requests the restore of the lost shards. Resolves to a description of what is still pending, or to undefined when all
+ * shards are healthy.
+ */
 async function settleShards(
   { call, backup, flags }: Restoring,
   orders: Map<ShardId, number>,
@@ -163,7 +167,8 @@ async function settleShards(
     if ((orders.get(shardId) ?? 0) <= ORDERS_MAX) continue;
     throw new OpError("DL_ERR_REJECTED", `the restore of shard ${shardId} keeps failing: see drumline op list --all`);
   }
-  // Fail now, or the command would wait forever for a shard that the backup lacks.
+  // Fail if none of the remaining shards can be restored. Otherwise the command would wait forever for a shard that the
+  // backup lacks.
   const children = await childrenNow(call);
   const problems = await Promise.all(
     left.map(
@@ -189,7 +194,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const replaced = new Set<Copy>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
-    // If an empty keyspace still holds the name, a different name is used to check whether the copy fits on the hosts.
+    // If an empty keyspace still has the name, the dry run uses a random name to check whether the restored keyspace
+    // fits on the hosts.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
     const look = () =>
@@ -208,7 +214,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (isInTheWay) await admin.deleteKeyspace(copy.order.name, { deleteShards: true, ...audit(flags) });
     await fill(call, copy, { ...audit(flags), finish: false });
   }
-  // Only an unfinished copy can be continued, so none is finished before all have their data.
+  // Repeating the command can only continue unfinished restores. So no restore is finished before all have their data.
   for (const copy of copies) {
     const { name } = copy.order;
     const shardIds = await fill(call, copy, { ...audit(flags), finish: true });
@@ -237,7 +243,10 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Copy[]>
   return copies;
 }
 
-/** `drumline serve` creates a keyspace at its first start. It may be deleted if nobody has used it. */
+/**
+ * True if a keyspace with the name to restore exists and is empty. `drumline serve` creates such a keyspace at its
+ * first start, and it may be deleted if nobody has used it.
+ */
 async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: Copy): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
   if (existing === undefined || existing.copy !== undefined) return false;

@@ -1,6 +1,6 @@
 /**
- * Restores shards whose data is lost on all hosts, under their original ids. The masters complete the restores that
- * this requests.
+ * Restores shards whose data is lost on all hosts, under their original ids. This file requests the restores, and the
+ * masters complete them.
  */
 import { checkNotSplitSince } from "../../../master/backup/index.js";
 import { counted } from "../../../shared/text/count.js";
@@ -19,7 +19,7 @@ interface LostOrder {
 
 type Children = ReadonlyMap<ShardId, readonly ShardId[]>;
 
-/** The children of each retired shard. */
+/** Returns, for each shard that a split has retired, the shards into which it was split. */
 export async function childrenNow({ admin }: Call): Promise<Children> {
   return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
 }

@@ -15,7 +15,7 @@ export interface Upload {
   readonly description: ExportDescription;
   /** Writes the snapshot. */
   readonly write: (output: (bytes: Uint8Array) => Promise<void>) => Promise<void>;
-  /** Runs when the host has the export. */
+  /** Called after the host has received the whole export. */
   readonly use?: (host: ExportClient) => Promise<void>;
 }
 

@@ -19,7 +19,7 @@ export interface RestoreFlags extends CopyFlags {
 
 const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --keyspace <name> --as <new name>";
 
-/** Returns exit code 1 unless it has restored something, and every shard that it was meant to. */
+/** Runs `drumline restore`. Returns exit code 1 if nothing was restored, or if a requested shard was not restored. */
 export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
   if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
     const advice = flags.as === undefined ? "--everything takes no shards" : "name the shard with --shard";
@@ -45,7 +45,10 @@ async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolea
   return listed.some(({ masterId }) => masterId !== undefined);
 }
 
-/** Hosts read a backup in a shared directory themselves. Any other backup is sent to the hosts. */
+/**
+ * Requests the restore of lost shards. Hosts read a backup in a shared directory themselves. Any other backup is
+ * uploaded to the hosts.
+ */
 async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;
   const options = { dryRun: isDryRun(flags), ...audit(flags) };

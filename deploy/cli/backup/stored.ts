@@ -1,7 +1,7 @@
 /**
  * Reads a stored backup: from this machine, or else through the leading master from any master.
  *
- * Invariant: whatever is wrong with a backup is DL_ERR_BACKUP_DAMAGED, and the message names the file.
+ * Invariant: every defect of a backup is reported as DL_ERR_BACKUP_DAMAGED, and the message names the file.
  */
 import { existsSync, statSync } from "node:fs";
 import * as path from "node:path";
@@ -26,7 +26,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
 
-/** Throws `missing` if there is no such file. */
+/** Streams a file of the backup. Throws DL_ERR_BACKUP_DAMAGED if there is no such file. */
 type ReadFile = (file: string) => AsyncIterable<Uint8Array>;
 
 /** An export that was read completely. `highest` is the highest replica id that its shard had used. */
@@ -56,7 +56,7 @@ export class StoredBackup {
     this.manifest = manifest;
   }
 
-  /** `word` is a directory here or on a master, or an id of `backup list`. */
+  /** Opens a backup. `word` is a directory on this machine or on a master, or an id from `backup list`. */
   static async open(call: Call, word: string): Promise<StoredBackup> {
     if (word.trim() === "") throw invalid("the name of the backup is empty");
     if (existsSync(word)) return await StoredBackup.local(word);
@@ -102,7 +102,7 @@ export class StoredBackup {
     return `backup ${directory} has failed for shard ${shardId}: ${error}`;
   }
 
-  /** With `force` an incomplete backup only gets a warning. */
+  /** Throws DL_ERR_BACKUP_DAMAGED if the backup is incomplete. With `force` it only prints a warning. */
   demandComplete({ output }: Call, force: boolean): void {
     const why = this.incompleteness;
     if (why === undefined) return;
@@ -131,7 +131,7 @@ export class StoredBackup {
     return new SnapshotReader(this.chunks(shardId), this.#crc32, this.#snapshotOf(shardId));
   }
 
-  /** Reads the whole export, once. */
+  /** Reads and checks the whole export of a shard. A successful result is cached. */
   async verify(shardId: ShardId): Promise<VerifiedExport> {
     const known = this.#verified.get(shardId);
     if (known !== undefined) return known;
@@ -156,7 +156,7 @@ export class StoredBackup {
     );
   }
 
-  /** The shards and keyspaces that the masters knew. */
+  /** Decodes the backup's export of shard 0, which has the shards and keyspaces that the masters knew. */
   async masters(): Promise<MasterView> {
     await this.verify(MASTER_SHARD);
     return await this.checked(MASTER_SHARD, async () => {
@@ -181,7 +181,9 @@ export class StoredBackup {
   }
 }
 
-/** The shards of a keyspace in the order of their slots. Throws DL_ERR_KEYSPACE_NOT_FOUND. */
+/**
+ * Returns a keyspace of the backup, with its shard ids in the order of their slots. Throws DL_ERR_KEYSPACE_NOT_FOUND.
+ */
 export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterView, name: string) {
   const record = keyspaces.get(name);
   if (record === undefined) {

@@ -11,7 +11,7 @@ import { damaged, StoredBackup } from "./stored.js";
 
 const NAMED_MAX = 5;
 
-/** Rejects with DL_ERR_BACKUP_DAMAGED, after it has printed its findings. */
+/** Verifies a backup and prints the findings. If it is damaged, then rejects with DL_ERR_BACKUP_DAMAGED. */
 export async function verifyBackup(call: Call, word: string): Promise<void> {
   const { output } = call;
   const backup = await StoredBackup.open(call, word);
@@ -60,8 +60,8 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
 }
 
 /**
- * Resolves to its size. It also decodes the state of objects. The state of other apps can only be read by their own
- * code.
+ * Verifies the export of one shard, and resolves to its size in bytes. It also decodes the state of objects. The state
+ * of other apps can only be read by their own code.
  */
 async function verifyShard(backup: StoredBackup, shardId: ShardId): Promise<number> {
   const { description } = await backup.verify(shardId);

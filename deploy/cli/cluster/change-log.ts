@@ -1,4 +1,4 @@
-/** `--change-log` of `serve` on several machines. */
+/** Applies the flag `--change-log` when `serve` runs on several machines. */
 import type { FeedClient } from "../../../nodehost/objects.js";
 import { connect } from "../../../nodehost/objects.js";
 import type { ClientAccess } from "../../../shared/access/index.js";
@@ -19,7 +19,10 @@ interface Options {
   readonly signal: AbortSignal;
 }
 
-/** Tries until it succeeds, because the keyspace may not exist yet, or other machines may await their upgrade. */
+/**
+ * Sets the change log size of the keyspace `main`. Retries until it succeeds, because the keyspace may not exist yet,
+ * or other machines may await their upgrade.
+ */
 export async function applyChangeLog(
   bound: ChangeLogBound,
   { masters, access, logger, signal }: Options,

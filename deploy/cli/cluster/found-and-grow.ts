@@ -2,9 +2,9 @@
  * `drumline cluster found` and `drumline cluster grow`: prepare the directory of the first machine, and write the
  * settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
  *
- * Invariants: either command may be interrupted anywhere and repeated. A directory is closed to `open` before its
- * master moves. Only the first master of the list can hold the pending order (growth-file.ts), so one list never founds
- * two deployments.
+ * Invariants: either command may be interrupted anywhere and repeated. A directory is marked as part of a cluster,
+ * which `open` refuses, before its master moves to a new address. Only the first master of the list can store the
+ * pending request (growth-file.ts), so one list of masters never founds two deployments.
  */
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
@@ -49,13 +49,19 @@ interface Order {
   readonly data: string;
   /** Raft address of the master in `data`. */
   readonly first: string;
-  /** The id in the settings, if they have one. */
+  /** The deployment id in the settings, if they have one. */
   readonly named: number | undefined;
-  /** The last chance to refuse a growth. It is called while nothing runs on `data`. */
+  /**
+   * Called just before the irreversible step of `cluster grow`, and may reject to prevent it. Nothing runs on `data` at
+   * that time.
+   */
   readonly beforeMove: (deploymentId: number) => Promise<void>;
 }
 
-/** Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_DIRECTORY_LOCKED or DL_ERR_ABORTED. */
+/**
+ * Runs `cluster found` or `cluster grow`. Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH,
+ * DL_ERR_DIRECTORY_LOCKED or DL_ERR_ABORTED.
+ */
 export async function giveOrder(
   output: Output,
   kind: Growth["kind"],
@@ -150,7 +156,10 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
   throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
 }
 
-/** Also works while a `drumline serve` is waiting on this directory, and has already written serve.json. */
+/**
+ * Records in `data` the request to found a deployment. This also works while a `drumline serve` is waiting on this
+ * directory, and has already written serve.json.
+ */
 async function found({ data, first }: Order, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {
     const lock = await lockServeDirectory(data);
@@ -179,7 +188,7 @@ async function grow({ data, first, beforeMove }: Order, deploymentId: number): P
   });
   try {
     const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD };
-    // A dry run of a move to an address that no master has reads the membership at the end of the log.
+    // Read the membership at the end of the log, by a dry run of a move to an address that no master has.
     const { before, replicaId } = await shrinkToSurvivors({ ...place, target: "nowhere:0", dryRun: true });
     const earlier = (await readServeFile(data))?.mode === "cluster" ? await readGrowth(data) : undefined;
     const hasMoved = before.voters.get(replicaId) === first;
@@ -197,7 +206,10 @@ async function grow({ data, first, beforeMove }: Order, deploymentId: number): P
   }
 }
 
-/** A move removes all other members, so it is safe only while there are none. */
+/**
+ * Throws unless shard 0 has exactly one member. Moving the master to a new address removes all other members, so it is
+ * safe only while there are none.
+ */
 function checkAlone(membership: Membership, data: string): void {
   const addresses = [...membersOf(membership)].map(([, address]) => address);
   if (addresses.length === 1) return;

@@ -23,8 +23,8 @@ import { checkPort } from "./ports.js";
 const PROCESS_OFFSETS = [0, 1, 2];
 
 /**
- * `config`: the settings of the first machine, which runs nothing at the moment. Resolves to one sentence for each
- * doubt. Rejects with DL_ERR_INVALID_CONFIG.
+ * Checks `config`, the settings of the first machine, on which nothing runs at the moment. Resolves to one sentence for
+ * each warning. Rejects with DL_ERR_INVALID_CONFIG.
  */
 export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolve): Promise<string[]> {
   const settings = machineSettingsOf(config);
@@ -35,7 +35,7 @@ export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolv
   return [...ofCertificate, ...(await nameDoubts(settings, resolve)), ...(await portDoubts(settings, resolve))];
 }
 
-/** Reads the files as a host does. */
+/** Loads the certificate files as a host would, and returns the warnings that this produces. */
 function certificateDoubts({ host: values }: MachineSettings): string[] {
   const mutualTls = securityOf(values)?.mutualTls;
   if (mutualTls === undefined) return [];

@@ -1,7 +1,7 @@
 /**
- * `growth.json` in the first machine's directory, which records a pending `cluster found` or `cluster grow` (the
- * "order"). It is on the same disk as the data, so a machine that comes back empty has no order, whatever its command
- * line and settings say. The file is removed when the order has been carried out.
+ * `growth.json` in the first machine's directory, which records a pending `cluster found` or `cluster grow` request.
+ * The file is on the same disk as the data, so a machine that comes back empty has no such request, whatever its
+ * command line and settings say. The file is removed when the request has been carried out.
  */
 import { join } from "node:path";
 import { z } from "zod";
@@ -27,10 +27,10 @@ const SCHEMA = z.object({
   lineage: z.int().min(0),
 });
 
-/** An order that is not yet carried out. */
+/** A `cluster found` or `cluster grow` request that is not yet carried out. */
 export type Growth = z.infer<typeof SCHEMA>;
 
-/** Undefined if the directory has no order. Rejects with DL_ERR_LOGDB_CORRUPT. */
+/** Reads growth.json, or resolves to undefined if the directory has none. Rejects with DL_ERR_LOGDB_CORRUPT. */
 export async function readGrowth(data: string): Promise<Growth | undefined> {
   const files = createRealFiles();
   const path = join(data, FILE);
@@ -43,12 +43,12 @@ export async function readGrowth(data: string): Promise<Growth | undefined> {
   }
 }
 
-/** After a crash the file has either the old or the new content. */
+/** Writes growth.json atomically. After a crash the file has either the old or the new content. */
 export function writeGrowth(data: string, growth: Growth): Promise<void> {
   return writeDurably(createRealFiles(), data, FILE, Buffer.from(`${JSON.stringify(growth, null, 2)}\n`));
 }
 
-/** Resolves when the removal is durable. */
+/** Removes growth.json. Resolves when the removal is durable. */
 export async function removeGrowth(data: string): Promise<void> {
   const files = createRealFiles();
   await files.remove(join(data, FILE));

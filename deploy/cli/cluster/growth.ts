@@ -1,9 +1,10 @@
 /**
- * Carries out the order in growth.json, on the first machine, with the calls that an operator would make. It waits for
- * all machines, because a shard with two voters is unavailable more often than one with a single voter.
+ * Carries out the pending `cluster found` or `cluster grow` request in growth.json. It runs on the first machine, and
+ * makes the admin calls that an operator would make. It waits for all machines, because a shard with two voters is
+ * unavailable more often than a shard with a single voter.
  *
- * Invariants: each round compares the deployment with the order, so it may be interrupted anywhere. Once the masters
- * have all admin requests, nothing more is changed, so an operator's later decisions are not undone.
+ * Invariants: each iteration compares the deployment with the request, so it may be interrupted anywhere. Once the
+ * masters have received all admin requests, nothing more is changed, so an operator's later decisions are not undone.
  */
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";
@@ -23,14 +24,17 @@ export interface GrowthOptions {
   readonly admin: MasterClient;
   /** Raft addresses of the setting `masters`. */
   readonly masters: readonly string[];
-  /** For the keyspace of a new deployment. */
+  /** The shard count for the keyspace of a new deployment. */
   readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
 
-/** Resolves when the deployment survives the loss of a machine, or to undefined when `signal` aborts. Never rejects. */
+/**
+ * Carries out the request. Resolves when the deployment can survive the loss of a machine, or to undefined when
+ * `signal` aborts. Never rejects.
+ */
 export async function carryOut(growth: Growth, options: GrowthOptions): Promise<Progress | undefined> {
   const { data, admin, masters, logger, signal } = options;
   let hasOrders = growth.step === "copy";
@@ -59,7 +63,10 @@ export async function carryOut(growth: Growth, options: GrowthOptions): Promise<
   return undefined;
 }
 
-/** Rejects with the reason if an admin request cannot be made yet. */
+/**
+ * Sends the admin requests that add the masters, and create the keyspace or add voters. Rejects with the reason if a
+ * request cannot be made yet.
+ */
 async function giveOrders({ kind }: Growth, { admin, masters, shards, storage }: GrowthOptions): Promise<void> {
   const hosts = await admin.hosts();
   const absent = absentMachines(masters, hosts);
@@ -73,7 +80,10 @@ async function giveOrders({ kind }: Growth, { admin, masters, shards, storage }:
   if (kind === "grow") await addVoters(admin);
 }
 
-/** A shard that cannot get more voters, for example because of its placement rules, does not hold up the others. */
+/**
+ * Raises all shards and the shard defaults to `VOTERS` voters. A shard that cannot get more voters, for example because
+ * of its placement rules, does not hold up the others.
+ */
 async function addVoters(admin: MasterClient): Promise<void> {
   const change = { voters: VOTERS, ...AUDIT };
   const refusals: unknown[] = [];

@@ -2,7 +2,8 @@
  * Claims the data directory for one machine of a cluster.
  *
  * Invariant: the data of a single-process deployment runs on several machines only after `drumline cluster grow`, and
- * then only on the machine that the order names. A copy of it on another machine would continue as a second deployment.
+ * then only on the machine that growth.json names. A copy of the data on another machine would continue as a second
+ * deployment.
  */
 import { existsSync } from "node:fs";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
@@ -16,7 +17,10 @@ import { machineOf } from "./machines.js";
 
 const LOOK_AGAIN_MS = 100;
 
-/** The caller holds the lock of `data`. Rejects with DL_ERR_INVALID_CONFIG or DL_ERR_DEPLOYMENT_MISMATCH. */
+/**
+ * Checks that this machine may use the directory, and writes serve.json if it is new. The caller must hold the lock of
+ * `data`. Rejects with DL_ERR_INVALID_CONFIG or DL_ERR_DEPLOYMENT_MISMATCH.
+ */
 export async function claimDirectory(data: string, { deploymentId, masters, master }: MachineSettings): Promise<void> {
   const stored = await readServeFile(data);
   const growth = await readGrowth(data);

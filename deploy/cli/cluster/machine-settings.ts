@@ -7,7 +7,7 @@ import { servePaths } from "../../server/directory.js";
 import { checkMachines, machineOf } from "./machines.js";
 import { natsServersOf } from "./nats-server.js";
 
-/** Settings for NATS servers that somebody else runs. */
+/** Settings that apply only to external NATS servers, which `serve` does not run. */
 const OF_OTHER_NATS = ["natsUser", "natsToken", "natsCreds", "natsNkey", "natsTlsFirst"] as const;
 const HTTP_OFFSET = 2;
 
@@ -15,7 +15,7 @@ const HTTP_OFFSET = 2;
 export interface MachineSettings {
   readonly deploymentId: number;
   readonly masters: readonly string[];
-  /** Undefined if this machine is not in the list. */
+  /** The settings of this machine's master. Undefined if the machine is neither in `masters` nor in `spareMasters`. */
   readonly master: { readonly raftAddress: string; readonly values: MasterConfig } | undefined;
   /** The settings of the machine's first host. */
   readonly host: NodeHostConfig;
@@ -23,7 +23,7 @@ export interface MachineSettings {
   readonly withNats: readonly string[];
 }
 
-/** Throws DL_ERR_INVALID_CONFIG. */
+/** Derives the settings of this machine's master, host and NATS server. Throws DL_ERR_INVALID_CONFIG. */
 export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSettings {
   const { values, origins } = config;
   const { deploymentId, masters = [], spareMasters = [], host, data } = values;
@@ -56,7 +56,11 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
   };
 }
 
-/** Clients also have certificates that NATS accepts, so only signatures keep them from sending requests to hosts. */
+/**
+ * Returns the settings for the NATS servers that `serve` runs itself. With TLS, control signatures are required by
+ * default: clients also have certificates that NATS accepts, so only signatures keep them from sending requests to
+ * hosts.
+ */
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
   if (stray !== undefined)
@@ -74,7 +78,10 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
   };
 }
 
-/** Explicit addresses apply to the host. The master uses only the interface of `httpAddress`. */
+/**
+ * Returns the address settings of the master. Explicit addresses in the settings apply to the host, and the master
+ * takes only the interface from `httpAddress`.
+ */
 function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
   const ports = parseHostPort(raftAddress)?.port ?? 0;
   const httpHost = httpAddress === undefined ? undefined : parseHostPort(httpAddress)?.host;

@@ -11,12 +11,12 @@ export const VOTERS = 3;
 export const NATS_OFFSETS = { clients: 3, routes: 4 } as const;
 const PORT_MAX = 65_535 - NATS_OFFSETS.routes;
 
-/** The name or address in `host:port`, in the form in which two can be compared. */
+/** Returns the host part of `host:port` in lower case, so that two machines can be compared. */
 export function machineOf(address: string): string {
   return (parseHostPort(address)?.host ?? address).toLowerCase();
 }
 
-/** Throws DL_ERR_INVALID_CONFIG. */
+/** Throws DL_ERR_INVALID_CONFIG if a master's port is out of range, or if two masters are on one machine. */
 export function checkMachines(masters: readonly string[]): void {
   for (const [at, address] of masters.entries()) {
     const port = parseHostPort(address)?.port ?? 0;

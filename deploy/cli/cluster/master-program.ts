@@ -1,8 +1,8 @@
 /**
  * The process of the master that `drumline serve` runs on one of several machines; run-cluster.ts starts it.
  *
- * Invariant: an empty directory becomes a master only if running masters have added it, or if it holds the order to
- * found the deployment and every other machine of the list says that it runs no master.
+ * Invariant: an empty directory becomes a master only if running masters have added it, or if it has a pending
+ * `cluster found` request and every other machine in `masters` confirms that it runs no master.
  */
 import "../process/quiet-grpc.js";
 import { checkSchedules } from "../../../master/loop/index.js";
@@ -41,7 +41,10 @@ const output = new Output(json);
 const lifecycle = new ProcessLifecycle(json);
 const logger = loggerOf(output, values.logLevel);
 
-/** Resolves when this master may start; to undefined if it needs nothing from the others. */
+/**
+ * Waits until this master may start. Resolves to the running masters' membership if they have added it, or to undefined
+ * if it restarts on its own data or founds the deployment.
+ */
 async function untilMember(
   present: readonly number[],
   onWaiting: (why: string) => void,
@@ -56,7 +59,8 @@ async function untilMember(
     const known = await askMasters(apiAddresses, deploymentId, access, waiting);
     const here = known?.members.find((member) => member.raftAddress === raftAddress);
     const isAdded = known?.led === true && here?.role === "nonVoting" && here.replicaId > Math.max(0, ...present);
-    // Other answers are not passed on: a master that replays its log names the address from before the growth.
+    // Pass on the answer only if it says that this master was added. A master that is replaying its log may still
+    // report the address from before `cluster grow`.
     if (isAdded || present.length > 0) return isAdded ? known : undefined;
     const growth = await readGrowth(data);
     const founds = growth?.kind === "found" && growth.step === "order" && known === undefined;
@@ -75,7 +79,7 @@ async function untilMember(
   }
 }
 
-/** The masters that may run although they do not answer. */
+/** Returns those of the addresses at which a master may be running, although it does not answer. */
 async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
   const vacant = await Promise.all(raftAddresses.map((address) => isVacant(portAbove(address, 1))));
   return raftAddresses.filter((_, at) => !vacant[at]);
@@ -112,7 +116,7 @@ async function open(): Promise<void> {
     const whyStarting = (): string => (waiting === "" ? "" : `waits to be added: ${waiting}`);
     const context = { output, values, lifecycle, members, raftAddress, known, assumeNew: false };
     const master = await openMaster({ ...context, joining: { initial, whyStarting }, move: await readGrowth(data) });
-    // `untilMember` may have dropped the order meanwhile.
+    // Read growth.json again, because `untilMember` may have removed it meanwhile.
     const growth = await readGrowth(data);
     if (growth !== undefined) await confirmMove(master.store, master.options.env, growth);
     parent.sendReady();

@@ -15,9 +15,12 @@ import { NATS_OFFSETS } from "./machines.js";
 import { checkPort } from "./ports.js";
 
 const PROGRAM = "nats-server";
-/** Ends the server when its standard input closes, so that it does not outlive this process even after SIGKILL. */
+/**
+ * A shell command that runs the server and stops it when its standard input closes. So the server does not outlive this
+ * process, even after SIGKILL.
+ */
 const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${PROGRAM} -c "$1"`;
-/** The same interval at which hosts reload their certificates. */
+/** Interval of the check for renewed certificates. Hosts reload their certificates at the same interval. */
 const RENEWAL_MS = 10_000;
 const TLS_TIMEOUT_S = 5;
 /** Debian installs the program in /usr/sbin, which is on the PATH of root only. */
@@ -30,12 +33,12 @@ export interface NatsServerOptions {
   readonly own: string;
   readonly listenHost: string;
   readonly tls: MutualTls | undefined;
-  /** Gets the configuration file. */
+  /** The directory in which the server's configuration file is written. */
   readonly directory: string;
   readonly logger: Logger;
 }
 
-/** The addresses of the servers beside these masters. */
+/** Returns the URLs of the NATS servers that run beside these masters. */
 export function natsServersOf(masters: readonly string[]): string[] {
   return masters.map((address) => `nats://${portAbove(address, NATS_OFFSETS.clients)}`);
 }

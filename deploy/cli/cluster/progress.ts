@@ -1,6 +1,6 @@
 /**
- * Determines whether a deployment survives the loss of any one machine, and what it still lacks for that. It judges by
- * the members that vote and run now, not by those that are wanted.
+ * Determines whether a deployment survives the loss of any one machine, and what it still lacks for that. It counts the
+ * members that vote and run now, not the configured numbers.
  */
 import type {
   DetailedStatus,
@@ -38,7 +38,7 @@ export interface Progress {
 
 const SHARDS_SHOWN = 3;
 
-/** Rejects if no master leads. */
+/** Fetches the state of the deployment from the masters. Rejects if no master leads. */
 export async function askFacts(admin: MasterClient): Promise<Facts> {
   const [hosts, shards, keyspaces] = await Promise.all([admin.hosts(), admin.shards(), admin.keyspaces()]);
   const { masters, replacement } = await admin.detailed.status();
@@ -51,7 +51,10 @@ export function absentMachines(listed: readonly string[], hosts: readonly Host[]
   return listed.map(machineOf).filter((machine) => !up.has(machine));
 }
 
-/** `listed`: the Raft addresses of the setting `masters`. */
+/**
+ * Works out whether the deployment survives the loss of a machine, and what is missing. `listed` has the Raft addresses
+ * of the setting `masters`.
+ */
 export function progressOf(listed: readonly string[], facts: Facts): Progress {
   const voting = facts.masters.filter(({ role, reachable }) => role === "voter" && reachable).length;
   const wanted = Math.max(VOTERS, listed.length, facts.masters.length);

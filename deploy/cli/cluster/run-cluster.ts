@@ -33,7 +33,7 @@ import { progressText } from "./progress.js";
 
 const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
 
-/** A start of `serve` whose settings have `masters`. */
+/** The arguments of `serve` when its settings have `masters`, which makes it one machine of a cluster. */
 export interface ClusterServing {
   readonly output: Output;
   /** Path of the module of objects. */
@@ -87,7 +87,10 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
   });
 }
 
-/** Resolves when all are ready for the first time, and rejects if none of them starts. */
+/**
+ * Starts and supervises child processes. Resolves when all of them are ready for the first time, and rejects if none
+ * starts.
+ */
 function supervise({ output, lifecycle, logger, stopMs }: Machine, { name, ...children }: Children): Promise<void> {
   if (lifecycle.signal.aborted) return Promise.resolve();
   const env = createRealEnv({ logger: logger.child({ process: name }) });
@@ -98,9 +101,10 @@ function supervise({ output, lifecycle, logger, stopMs }: Machine, { name, ...ch
   let stopping: Promise<boolean> | undefined;
   const stop = (): Promise<boolean> => (stopping ??= supervisor.stop(stopMs));
   lifecycle.defer(stop);
-  // Ctrl-C also reaches master and hosts, which must not be started again meanwhile. NATS stays until they have ended.
+  // Stop supervising at the first signal: Ctrl-C also reaches the master and the hosts, which must not be restarted.
+  // NATS stays until they have exited.
   if (name !== "nats-server") lifecycle.signal.addEventListener("abort", stop);
-  // Also for the immediate exit after a second signal.
+  // Kill the children on any exit, including the immediate exit after a second signal.
   process.once("exit", () => supervisor.kill());
   return supervisor.ready;
 }

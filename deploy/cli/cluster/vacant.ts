@@ -1,4 +1,4 @@
-/** Tells a machine without a master from one whose master is only slow, or which cannot be reached. */
+/** Distinguishes a machine that runs no master from a machine whose master is only slow or unreachable. */
 import { connect } from "node:net";
 import { systemCode } from "../../../shared/errors.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";

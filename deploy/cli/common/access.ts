@@ -7,7 +7,7 @@ import { Access, type ClientAccess } from "../../../shared/access/index.js";
 import { type TlsFiles, tlsFilesIn } from "../../../shared/config/tls-directory.js";
 import { configFileKeys } from "./config-file.js";
 
-/** Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
+/** Loads the credentials of a command. Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
 export function accessOf(configPath: string | undefined, warn?: (text: string) => void): Access {
   return new Access(credentialsOf(configPath, warn));
 }

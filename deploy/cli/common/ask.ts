@@ -3,8 +3,8 @@ import { createInterface } from "node:readline/promises";
 import { OpError } from "../../../shared/errors.js";
 
 /**
- * Returns the trimmed input. Without a terminal it rejects with DL_ERR_INVALID_ARGUMENT; `instead` is the flag to use
- * then.
+ * Prompts the user, and returns the trimmed input. Without a terminal it rejects with DL_ERR_INVALID_ARGUMENT, and the
+ * error suggests the flag `instead`.
  */
 export async function ask(question: string, instead: string): Promise<string> {
   if (!process.stdin.isTTY) {

@@ -16,7 +16,7 @@ export interface Call {
   disconnect?(): void;
 }
 
-/** The result is the exit code if it is a number. */
+/** The implementation of a command. If its result is a number, that is the exit code. */
 export type Action = (call: Call) => unknown;
 
 export type Run = (action: Action) => () => Promise<void>;

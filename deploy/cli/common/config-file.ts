@@ -1,6 +1,6 @@
 /**
- * Finds and reads the configuration file. Every command loads this file, so it must stay small: the settings themselves
- * are validated in settings.ts.
+ * Finds and reads the configuration file. Every command loads this module, so it must stay small: the settings
+ * themselves are validated in settings.ts.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -13,7 +13,10 @@ import { decodeText } from "../../../shared/input/input-text.js";
 export const DEFAULT_CONFIG_FILE = "drumline.yaml";
 const DEFAULTS = [DEFAULT_CONFIG_FILE, "drumline.yml"];
 
-/** An explicit path must exist; the default file may be missing. Throws DL_ERR_INVALID_CONFIG. */
+/**
+ * Reads the configuration file. An explicit path must exist; the default file may be missing. Throws
+ * DL_ERR_INVALID_CONFIG.
+ */
 export function readConfigFile(path: string | undefined): ConfigFile | undefined {
   const chosen = path ?? DEFAULTS.find((name) => existsSync(name));
   if (chosen === undefined) return undefined;

@@ -39,7 +39,7 @@ export function parseInvocation(program: Command, args: readonly string[]): Invo
   return { json: words.includes("--json"), help, helpCommand: `${path.join(" ")} --help` };
 }
 
-/** Undefined for an unexpected error, which is a bug. */
+/** Returns the text and exit code for an error, or undefined for an unexpected error, which is a bug. */
 export function failureReportOf(error: unknown, { json, helpCommand, help }: Invocation): FailureReport | undefined {
   if (isOpError(error)) return { text: failureText(error, json), exitCode: exitCodeOf(error) };
   if (!(error instanceof CommanderError)) return undefined;

@@ -34,7 +34,10 @@ export function createHostIdReplacer(hosts: readonly NamedHost[]): HostNames {
   return (text) => text.replace(HOST_ID, (id: string) => names.get(id) || id);
 }
 
-/** Lets the output ask the masters for the names, once. If they do not answer, it prints ids. */
+/**
+ * Makes `output` print host names instead of ids. It fetches the names from the masters once, and prints ids if they do
+ * not answer.
+ */
 export function useNames(output: Output, admin: MasterClient): void {
   let isKnown = false;
   output.learnNames = async (answer) => {

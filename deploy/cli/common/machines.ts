@@ -6,7 +6,10 @@ import { machineOf, type Placed } from "../../../shared/input/host-port.js";
 import { ageText } from "../../../shared/text/duration.js";
 import { type Cell, stateCell } from "./output.js";
 
-/** Ids of all hosts on a machine. Rejects with DL_ERR_HOST_NOT_FOUND, which names the machines. */
+/**
+ * Returns the ids of all hosts on a machine. If there are none, rejects with DL_ERR_HOST_NOT_FOUND, whose message lists
+ * the known machines.
+ */
 export async function hostsOnMachine(admin: MasterClient, machine: string): Promise<string[]> {
   const present = (await admin.hosts()).filter((host) => host.state !== "removed");
   const found = present.filter((host) => machineOf(host) === machine).map(({ hostId }) => hostId);
@@ -49,7 +52,7 @@ export function machineRows(hosts: readonly MachineHost[]): Cell[][] {
   });
 }
 
-/** The state of all hosts, or "3 up, 1 down". */
+/** Returns the state that all these hosts share, or else counts such as "3 up, 1 down". */
 function stateOf(hosts: readonly MachineHost[]): Cell {
   const counts = new Map<string, number>();
   for (const { state } of hosts) counts.set(state, (counts.get(state) ?? 0) + 1);

@@ -13,8 +13,8 @@ import { configFileKeys } from "./config-file.js";
 const DEFAULT_MASTER = "127.0.0.1:7401";
 
 /**
- * Addresses of admin APIs, in the order of the attempts. `note` is called if the configuration file contains no
- * masters, because the default may belong to another deployment on this machine.
+ * Returns the addresses of the admin APIs, in the order in which to try them. `note` is called if the configuration
+ * file contains no masters, because the default may belong to another deployment on this machine.
  */
 export function masterAddresses(
   flag: string | undefined,
@@ -31,8 +31,8 @@ export function masterAddresses(
 }
 
 /**
- * The flag contains addresses of admin APIs. The setting `masters` contains Raft addresses, whose ports are lower by
- * one.
+ * Parses `--master`, which has addresses of admin APIs or a data directory. In contrast, the setting `masters` has Raft
+ * addresses, whose ports are lower by one.
  */
 function listedHere(flag: string, configPath: string | undefined): readonly string[] {
   const addresses = splitList(flag);
@@ -43,8 +43,8 @@ function listedHere(flag: string, configPath: string | undefined): readonly stri
 }
 
 /**
- * In a deployment of several machines, a directory has no socket. Returns the masters in the settings of its
- * deployment.
+ * Returns the admin addresses for a data directory. For a single process that is its socket. The directory of a cluster
+ * machine has no socket, so the masters come from the deployment's settings.
  */
 function mastersOfDirectory(data: string, configPath: string | undefined): readonly string[] {
   const deploymentId = clusterIdOf(data);
@@ -59,15 +59,15 @@ function mastersOfDirectory(data: string, configPath: string | undefined): reado
 }
 
 /**
- * Undefined unless the directory belongs to a deployment of several machines. It avoids `readServeFile`, which would
- * load the code of a host.
+ * Returns the deployment id if the directory belongs to a deployment of several machines, and otherwise undefined. It
+ * avoids `readServeFile`, which would load the code of a host.
  */
 function clusterIdOf(data: string): number | undefined {
   try {
     const { mode, deploymentId } = JSON.parse(readFileSync(join(data, "serve.json"), "utf8"));
     return mode === "cluster" ? Number(deploymentId) : undefined;
   } catch {
-    // `masterSocketOf` says what is wrong with the directory.
+    // Ignore the error, because `masterSocketOf` then reports what is wrong with the directory.
     return undefined;
   }
 }

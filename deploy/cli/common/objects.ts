@@ -1,4 +1,7 @@
-/** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
+/**
+ * `object status`, and the connection that all `object` commands use. They get the host addresses from the masters and
+ * call the hosts directly.
+ */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { counted } from "../../../shared/text/count.js";
 import { bytesText } from "../../../shared/text/size-text.js";
@@ -12,7 +15,7 @@ export async function withKeyspace<T>(
   use: (client: Required<FeedClient>) => Promise<T>,
 ): Promise<T> {
   const { admin, configPath, timeoutMs } = call;
-  // The masters refuse an unknown name immediately, while `connect` would wait for it.
+  // Check the name first: the masters reject an unknown keyspace immediately, while `connect` would wait for it.
   await admin.keyspace(keyspace);
   const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
   const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });
@@ -83,7 +86,7 @@ function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): s
   return isStopped === true ? "stopped" : new Date(dueMs).toISOString();
 }
 
-/** The rows of collections, timers, effects, and the indexes of each type over all shards. */
+/** Returns status lines about collection rows, timers, effects and the indexes of each type, summed over all shards. */
 export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
   const rows = sum(shards.map((shard) => shard.rows ?? 0));
@@ -128,7 +131,7 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   return lines;
 }
 
-/** For example "account: code 1 and 2, states up to 1". */
+/** Describes the versions of each object type in a shard, for example "account: code 1 and 2, states up to 1". */
 function versionsText(shard: ObjectShardStatus): string {
   const texts = typesOf([shard]).map((type) => {
     const code = new Set(Object.values(shard.versions).flatMap((versions) => versions[type] ?? []));

@@ -11,12 +11,12 @@ export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
 /** Interval at which a waiting command asks the masters. */
 export const POLL_MS = 1_000;
 
-/** Options for a wait without a time limit. It fails like every other command when no master answers. */
+/** Options for a wait without a time limit. The wait still fails like every other command when no master answers. */
 export const UNTIL_DONE = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true } as const;
 
 export class Output {
   readonly json: boolean;
-  /** Replaces host ids by names in a text of the masters, after `learnNames`. */
+  /** Replaces host ids by names in a text from the masters. It has an effect only after `learnNames`. */
   named = (text: string): string => text;
   /** Looks up the names for `named` if this answer of the masters mentions a host. Never fails. */
   learnNames = async (_answer: unknown): Promise<void> => {};

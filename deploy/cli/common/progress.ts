@@ -1,4 +1,4 @@
-/** Shows on stderr that a long command is moving. A short command shows nothing. */
+/** Shows on stderr that a long command is making progress. A short command shows nothing. */
 import type { Output } from "./output.js";
 
 const INTERVAL_MS = 5_000;
@@ -9,7 +9,7 @@ export type ShowProgress = (text: () => string) => void;
 export function progressOn(output: Pick<Output, "json" | "note">): ShowProgress {
   let shownMs = performance.now();
   return (text) => {
-    // With --json, programs read errors from stderr.
+    // Print nothing with --json, because programs then read errors from stderr.
     if (output.json || performance.now() - shownMs < INTERVAL_MS) return;
     shownMs = performance.now();
     output.note(text());

@@ -1,7 +1,7 @@
 /** Finds the hosts of a shard by asking the masters. */
 import type { MasterClient, Route } from "../../../shared/client/index.js";
 
-/** API addresses of the hosts that run the shard, the leader's first. */
+/** Returns a function that looks up the API addresses of the hosts that run a shard, the leader's first. */
 export function routeOf(admin: MasterClient): Route {
   return async (shardId) => {
     const [shard, hosts] = await Promise.all([admin.shard(String(shardId)), admin.hosts()]);

@@ -41,8 +41,9 @@ function gathered(value: string, before: readonly string[] = []): readonly strin
 }
 
 /**
- * Priority: command line, DRUMLINE_* variables, configuration file, defaults. `--label` and `--app-module` add to the
- * value of the others. Throws DL_ERR_INVALID_CONFIG, which lists all problems.
+ * Loads the settings of a process. Priority: command line, DRUMLINE_* variables, configuration file, defaults.
+ * `--label` and `--app-module` add to the value from the other sources. Throws DL_ERR_INVALID_CONFIG, which lists all
+ * problems.
  */
 export function loadSettings<Kind extends ProcessKind>(
   kind: Kind,

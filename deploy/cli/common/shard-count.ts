@@ -2,7 +2,7 @@
 import { OpError } from "../../../shared/errors.js";
 import { SHARDS_MAX } from "../../server/names.js";
 
-/** Undefined if the flag is not given. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses `--shards`. Returns undefined if the flag is not given. Throws DL_ERR_INVALID_ARGUMENT. */
 export function shardsOfFlag(flag: unknown): number | "auto" | undefined {
   if (flag === undefined || flag === "auto") return flag;
   const count = Number(flag);

@@ -9,13 +9,13 @@ import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/input/bandwidth.
 import { parseDuration } from "../../../shared/text/duration.js";
 import { hostsOnMachine } from "./machines.js";
 
-/** An id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses an id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
 export function idOf(name: string, word: string): number {
   if (/^\d+$/.test(word) && Number.isSafeInteger(Number(word))) return Number(word);
   throw invalid(mismatch(name, word, "an id"));
 }
 
-/** A non-negative integer of up to nine digits. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses a non-negative integer of up to nine digits. Throws DL_ERR_INVALID_ARGUMENT. */
 export function count(name: string, word: string): number {
   if (/^\d{1,9}$/.test(word)) return Number(word);
   throw invalid(mismatch(name, word, "a number"));
@@ -26,19 +26,19 @@ export function countIfGiven(name: string, word: string | undefined): number | u
   return word === undefined ? undefined : count(name, word);
 }
 
-/** Leaves out the options whose flags are absent. */
+/** Returns a copy of `options` without the properties that are undefined, such as those of absent flags. */
 export function given<T extends object>(options: T): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses a positive duration such as "30m" into milliseconds. Throws DL_ERR_INVALID_ARGUMENT. */
 export function durationOf(name: string, word: string): number {
   const ms = parseDuration(word);
   if (ms !== undefined && ms > 0) return ms;
   throw invalid(mismatch(name, word, "a duration such as 30m"));
 }
 
-/** Bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses a bandwidth into bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
 export function bandwidthOf(name: string, word: string): number {
   const bytesPerSecond = parseBandwidth(word);
   if (bytesPerSecond !== undefined) return bytesPerSecond;
@@ -46,8 +46,8 @@ export function bandwidthOf(name: string, word: string): number {
 }
 
 /**
- * Accepts host ids, Raft addresses, and unique prefixes of ids, and adds the hosts of a machine. Rejects with
- * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
+ * Resolves the hosts on a command line to ids. Accepts host ids, Raft addresses, and unique prefixes of ids, and adds
+ * the hosts on `machine`. Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
  */
 export async function hostIdsOf(admin: MasterClient, words: readonly string[], machine?: string): Promise<string[]> {
   if (words.length === 0 && machine === undefined) {
@@ -62,11 +62,11 @@ export interface MemberFlags {
   readonly voters?: string;
   readonly nonVoters?: string;
   readonly witnesses?: string;
-  /** False: no rules. True: the flag is not given. */
+  /** The placement rules. `false` comes from --no-place and means no rules; `true` means that the flag is not given. */
   readonly place?: readonly string[] | boolean;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses the flags for member counts and placement. Throws DL_ERR_INVALID_ARGUMENT. */
 export function membersOfFlags({ voters, nonVoters, witnesses, place }: MemberFlags): Partial<ShardDefaults> {
   return given({
     voters: countIfGiven("voters", voters),

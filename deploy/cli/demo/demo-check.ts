@@ -1,4 +1,7 @@
-/** Checks the writes of the demo: compares the ledgers with the values that were read through every replica. */
+/**
+ * Checks the writes of the demo: compares the recorded outcomes of the writes (the ledgers) with the values that were
+ * read through every replica.
+ */
 import { keyOf, type ShardLedger } from "./demo-writer.js";
 
 /** Values of one shard that were read through one host: by key, in order, including duplicates. */
@@ -85,8 +88,8 @@ export interface ReplicaHash {
 }
 
 /**
- * "waiting" while the replicas are not at the same index. "different" is final: replicas that differ at one index stay
- * different.
+ * Compares the state hashes of a shard's replicas. The result is "waiting" while the replicas are not at the same
+ * index. "different" is final: replicas that differ at one index stay different.
  */
 export function compareHashes(replicas: readonly ReplicaHash[]): "equal" | "different" | "waiting" {
   const byIndex = new Map<string, Set<string>>();

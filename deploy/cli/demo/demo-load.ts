@@ -7,7 +7,10 @@ import { OpError } from "../../../shared/errors.js";
 import { LeaderView } from "./demo-leaders.js";
 import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
 
-/** Long, so that a slow answer still counts. Gaps are measured independently of it (see HEDGE_MS). */
+/**
+ * Timeout of a write. It is long, so that a slow answer still counts. It does not affect the measured gaps between
+ * writes (see `HEDGE_MS` in demo-writer.ts).
+ */
 const WRITE_TIMEOUT_MS = 3_000;
 /**
  * Minimum interval between the writes of a shard. It grows with the number of shards, because the hosts need CPU time
@@ -15,14 +18,17 @@ const WRITE_TIMEOUT_MS = 3_000;
  */
 const PACE_MS = 20;
 const PACE_MS_PER_SHARD = 4;
-/** With a longer interval the gap between two writes would measure the interval and not the shard. */
+/**
+ * Maximum interval between the writes of a shard. With a longer interval, the gap between two writes would measure the
+ * interval and not the shard.
+ */
 const PACE_MAX_MS = 200;
 
 export interface LoadTotals {
   readonly acked: number;
   readonly unknown: number;
   readonly refusals: number;
-  /** The largest gap of all shards. */
+  /** The longest time without an acknowledged write, over all shards. */
   readonly maxGapMs: number;
   /** The shard with this gap, and the time at which it ended (performance.now). */
   readonly maxGapShardId: number;
@@ -41,7 +47,10 @@ export class Load implements WriterPort {
     this.#leaders.setHosts(addresses);
   }
 
-  /** With `isChecked` false, writes replace values instead of appending to them, so that the state does not grow. */
+  /**
+   * Starts a writer for each shard. With `isChecked` false, writes replace values instead of appending to them, so that
+   * the state does not grow.
+   */
   start(shardIds: readonly number[], { isChecked = true } = {}): void {
     this.#isChecked = isChecked;
     for (const shardId of shardIds) this.#writers.push(new ShardWriter(shardId, this, isChecked));
@@ -52,7 +61,7 @@ export class Load implements WriterPort {
     this.#timer = setInterval(nudge, Math.min(PACE_MAX_MS, Math.max(PACE_MS, PACE_MS_PER_SHARD * shardIds.length)));
   }
 
-  /** Resolves when the outcome of every write is settled. */
+  /** Stops all writers. Resolves when the outcome of every write is settled. */
   async stop(): Promise<readonly ShardLedger[]> {
     clearInterval(this.#timer);
     await Promise.all(this.#writers.map((writer) => writer.stop()));

@@ -41,7 +41,7 @@ export function painter(colors: boolean): Paint {
 
 const HOST_STYLE: Readonly<Record<string, Style>> = { up: "green", down: "red", killed: "red" };
 const SHARD_WIDTH = 30;
-/** Rows for the verdict, the hints, and the lines between hosts, shards and totals. */
+/** Terminal rows that are reserved for the verdict, the hints, and the lines between hosts, shards and totals. */
 const ROWS_ABOVE = 14;
 
 export function renderPhase(phase: PhaseLine, paint: Paint): string {
@@ -57,7 +57,7 @@ export interface Screen {
   readonly rows: number;
 }
 
-/** On a small screen only unhealthy shards are shown, so that the lines above stay visible. */
+/** Formats the live status. On a small screen only unhealthy shards are shown, so that the lines above stay visible. */
 export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, rows: screenRows }: Screen): string[] {
   const perLine = Math.min(4, Math.max(1, Math.floor(columns / SHARD_WIDTH)));
   const hosts = status.hosts.map((host) => {
@@ -73,7 +73,10 @@ export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, ro
   return ["", ...hosts, "", ...rows, "", `  ${renderTotals(status)}`];
 }
 
-/** For example "12 healthy ●1 ○4 ✗5". Numbers are hosts; ● is the leader, ○ a follower, ✗ does not run. */
+/**
+ * Formats one shard, for example "12 healthy ●1 ○4 ✗5". Numbers are hosts; ● is the leader, ○ a follower, ✗ does not
+ * run.
+ */
 function renderShard(shard: ShardLine, paint: Paint): string {
   const members = shard.members.map(({ host, is }) => {
     if (is === "leader") return paint("green", `●${host}`);

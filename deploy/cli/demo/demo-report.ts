@@ -4,22 +4,27 @@ export interface DemoReport {
   readonly shards: number;
   readonly voters: number;
   readonly killed: readonly string[];
-  /** From the kill of the host until a master shows it as Down. */
+  /** Time from the kill of the host until a master shows it as Down. */
   readonly detectedMs: number;
-  /** From the kill of the host until all shards have all their voters on other hosts. */
+  /** Time from the kill of the host until all shards have all their voters on other hosts. */
   readonly repairedMs: number;
-  /** From the kill of the leading master until another one plans. */
+  /** Time from the kill of the leading master until another master leads and plans. */
   readonly masterFailoverMs: number;
   /** Operations that were open when the master was killed, and how many of them the next leader finished. */
   readonly operationsAtFailover: number;
   readonly operationsContinued: number;
-  /** From the restart of the killed host until its old replicas are removed. */
+  /** Time from the restart of the killed host until its old replicas are removed. */
   readonly cleanedMs: number;
-  /** From the moment at which the state machines of a host hang until none of its replicas is a member any more. */
+  /**
+   * Time from the moment at which the state machines of a host hang until none of its replicas is a member any more.
+   */
   readonly hangRepairedMs: number;
-  /** Largest time without an acknowledged write from then on. */
+  /** Longest time without an acknowledged write after the state machines began to hang. */
   readonly hangWriteGapMs: number;
-  /** Largest time without an acknowledged write before then, over all shards. The goal is at most 3 election timeouts. */
+  /**
+   * Longest time without an acknowledged write before the state machines began to hang, over all shards. The goal is at
+   * most 3 election timeouts.
+   */
   readonly maxWriteGapMs: number;
   /** The phase in which this gap ended: "start", "host kill", "master kill", "repair" or "return". */
   readonly maxWriteGapDuring: string;
@@ -44,7 +49,7 @@ export interface Verdict {
 
 const ACKED_MIN = 1_000;
 
-/** Durations are reported, but do not affect the result. */
+/** Decides whether the demo has passed. Durations are reported, but do not affect the result. */
 export function verdictOf(report: DemoReport): Verdict {
   const problems: string[] = [];
   const need = (holds: boolean, problem: string): void => {

@@ -36,7 +36,10 @@ const MASTERS = 3;
 const ELECTION_TIMEOUT_MS = 500;
 const START_LIMIT_MS = 60_000;
 const WARM_WRITES_PER_SHARD = 25;
-/** A slow machine writes a little longer, so that there are enough writes to check. */
+/**
+ * The clients keep writing until this many writes are acknowledged, so that a slow machine also has enough writes to
+ * check.
+ */
 const WRITES_MIN = 2_000;
 const NOT_MEASURED = -1;
 
@@ -135,7 +138,9 @@ export class DemoStory {
     this.#feed.start();
   }
 
-  /** Chooses a follower, because the leading master will be killed. */
+  /**
+   * Chooses the master whose dashboard the user is shown. It is a follower, because the leading master will be killed.
+   */
   async #chooseDashboard(): Promise<void> {
     const leader = await this.#limit.until("a master leads", () => this.#leadingMaster(() => true), {
       limitMs: START_LIMIT_MS,
@@ -264,8 +269,8 @@ export class DemoStory {
   }
 
   /**
-   * The host continues reporting and voting, but applies nothing (demo-app.ts). Resolves to the time until its replicas
-   * were replaced. A restart then cures it.
+   * Makes the state machines of the busiest host hang. The host continues reporting and voting, but applies nothing
+   * (demo-app.ts). Resolves to the time until its replicas were replaced. A restart then cures it.
    */
   async #hangHost(): Promise<number> {
     const { victim, leaders } = await this.#busiestHost();
@@ -323,7 +328,10 @@ export class DemoStory {
     return { lostWrites, doubleWrites, unknownApplied, shardsAtStrength, replicasEqual: equal };
   }
 
-  /** Balancing fills the restarted host meanwhile, and a shard has an extra member for as long as its move takes. */
+  /**
+   * Counts the shards that are seen fully replicated at least once. One check is not enough: balancing moves replicas
+   * to the restarted host meanwhile, and a shard has an extra member during its move.
+   */
   async #countFullyReplicated(): Promise<number> {
     const seen = new Set<number>();
     const hasSeenAll = async (): Promise<boolean> => {
@@ -391,7 +399,10 @@ export class DemoStory {
     return undefined;
   }
 
-  /** Time from `sinceMs` until `probe` succeeded. After a timeout it shows the problem and returns NOT_MEASURED. */
+  /**
+   * Polls `probe`, and returns the time from `sinceMs` until it succeeded. After a timeout it shows the problem and
+   * returns NOT_MEASURED.
+   */
   async #soft(what: string, probe: () => Promise<boolean>, options: SoftOptions): Promise<number> {
     try {
       await this.#limit.until(what, probe, { limitMs: options.limitMs });

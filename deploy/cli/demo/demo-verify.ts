@@ -16,7 +16,7 @@ const READ_TIMEOUT_MS = 5_000;
 const READS_AT_ONCE = 16;
 const READ_LIMIT_MS = 60_000;
 
-/** Reports of all live hosts, requested concurrently. */
+/** Fetches the state of hosts directly from their APIs, and caches a client for each host. */
 export class HostViews {
   readonly #clients = new Map<string, HostClient>();
 
@@ -49,8 +49,9 @@ export interface Placed {
 }
 
 /**
- * The voters of a shard if it has all of them: there is a leader, its membership consists of exactly `voters` voters,
- * and each of them runs without fault on a host that answered. Otherwise the reason why not.
+ * Returns the voters of a shard if it is fully replicated: there is a leader, its membership consists of exactly
+ * `voters` voters, and each of them runs without fault on a host that answered. Otherwise returns the reason as a
+ * string.
  */
 export function votersAtStrength(shardId: number, voters: number, infos: readonly NodeHostInfo[]): Placed[] | string {
   const placed = infos.flatMap((info) =>

@@ -33,7 +33,7 @@ interface ViewOptions {
   readonly json: boolean;
 }
 
-/** Interval of the totals in plain output. */
+/** Interval at which the totals are printed if the output is not a terminal. */
 const PLAIN_STATUS_MS = 5_000;
 
 export function createDemoView({ json }: ViewOptions): DemoView {

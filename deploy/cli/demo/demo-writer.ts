@@ -50,7 +50,7 @@ export class ShardLedger {
   #lastAckMs: number;
   #ended = false;
 
-  /** Without `keepsFates` it only counts, so that it does not grow. */
+  /** Without `keepsFates` the ledger only counts outcomes, and does not store each one, so that it does not grow. */
   constructor(shardId: number, nowMs: number, keepsFates = true) {
     this.shardId = shardId;
     this.#keepsFates = keepsFates;
@@ -140,7 +140,7 @@ export class ShardWriter {
         }
       }
       if (this.#stopped) return { kind: "refused" };
-      // All hosts have refused the write, so there is no leader yet.
+      // Pause after all hosts have refused the write, which means that there is no leader yet.
       const isRoundDone = route.length === 0 || attempt % route.length === route.length - 1;
       if (isRoundDone) await this.#port.pause(REFUSED_PAUSE_MS);
     }

@@ -1,10 +1,10 @@
 /**
  * `drumline demo`: runs a whole deployment on this machine, with a process for each part. While clients write, it loses
- * a NodeHost and its leading master, and repairs itself. Then every write is checked. This file handles total limit,
- * output and exit code; demo-story.ts contains the steps.
+ * a NodeHost and its leading master, and repairs itself. Then every write is checked. This file handles the overall
+ * timeout, the output and the exit code; demo-story.ts contains the steps.
  *
- * Invariant: the exit code depends only on lost, double and acknowledged writes, on complete shards, and on equal
- * replicas.
+ * Invariant: the exit code depends only on the numbers of lost, duplicated and acknowledged writes, on fully replicated
+ * shards, and on equal replicas.
  */
 import { fileURLToPath } from "node:url";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
@@ -28,7 +28,7 @@ export interface DemoOptions extends StoryOptions {
 
 /** Time limit for everything up to the report. */
 const TOTAL_LIMIT_MS = 240_000;
-/** With a longer time the detection alone would exceed the total limit. */
+/** Upper limit of --down-after. With a longer time, detecting the dead host alone would exceed `TOTAL_LIMIT_MS`. */
 const DOWN_AFTER_DEMO_MAX_MS = 30_000;
 
 /** Resolves to the exit code. Rejects with DL_ERR_INVALID_ARGUMENT for invalid numbers. */

@@ -1,6 +1,6 @@
 /**
- * Loads a module of objects in a process of its own. So every change of the file and of the files that it imports is
- * seen, and nothing that the module does reaches `drumline dev`.
+ * Loads a module of objects in a process of its own. So no module cache hides a change of the file or its imports, and
+ * nothing that the module does affects `drumline dev`.
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -20,10 +20,13 @@ export interface CheckedModule {
   readonly files: readonly LoadedFile[];
 }
 
-/** The message of check-program.ts. An OpError would lose its code in the IPC channel. */
+/**
+ * The message that check-program.ts sends back. An error is sent as plain fields, because an OpError would lose its
+ * code in the IPC channel.
+ */
 export type Found = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
 
-/** Rejects with the reason why hosts could not load the module. `stop` ends the check. */
+/** Loads the module in a child process. Rejects with the reason if hosts could not load it. `stop` aborts the check. */
 export async function checkModule(path: string, stop?: AbortSignal): Promise<CheckedModule> {
   const child = fork(PROGRAM, [path], {
     env: childEnvironment(),

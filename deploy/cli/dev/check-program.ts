@@ -5,7 +5,7 @@ import type { Found } from "./check-module.js";
 import { type LoadedFile, trackLoadedFiles, versionOf } from "./loaded-files.js";
 
 async function check(path: string): Promise<Found> {
-  // The path may be a link, which the loader would only report by its target.
+  // Record the given path too. It may be a symbolic link, for which the loader reports only the target.
   const given: LoadedFile = [path, versionOf(path)];
   const takeFiles = trackLoadedFiles();
   try {

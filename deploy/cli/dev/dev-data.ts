@@ -17,7 +17,7 @@ import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
 const DEV_FILE = "dev.json";
 /** A directory with only these names counts as new. An interrupted first start leaves some of them. */
 const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
-/** Time for the processes of a killed `dev` to notice that and exit. */
+/** How long to wait for the child processes of a killed `drumline dev` to exit and release their directories. */
 const ORPHANS_MS = 60_000;
 
 /** An open directory. It is locked until `lock` is released or the process ends. */
@@ -81,7 +81,10 @@ async function untilUnused(dataDir: string): Promise<void> {
   }
 }
 
-/** Shard 0 stores the address of its master, which changes with the ports. Hosts are stored by their ids. */
+/**
+ * Updates the master's address in shard 0, which changes whenever the ports do. Hosts need no update, because they are
+ * stored by their ids.
+ */
 export async function moveMaster(directory: string, port: number): Promise<void> {
   const dataDir = join(directory, "master-1");
   if (!existsSync(join(dataDir, IDENTITY))) return;
@@ -93,7 +96,10 @@ export async function moveMaster(directory: string, port: number): Promise<void>
   }
 }
 
-/** To the master a move looks like a recovery, which must be confirmed. Nothing is lost, because it is the only one. */
+/**
+ * Confirms the lineage after the master's address has changed. To the master, that change looks like a recovery, which
+ * must be confirmed. Nothing is lost, because it is the only master.
+ */
 export async function confirmMove(masters: MasterClient): Promise<void> {
   const { deploymentId, lineage } = await masters.confirmRecovery({ dryRun: true });
   if (lineage > 0) await masters.confirmRecovery({ deploymentId, lineage, reason: "dev has other ports" });

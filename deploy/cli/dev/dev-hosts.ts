@@ -8,7 +8,7 @@ import { errorText } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import type { LocalCluster, Member } from "../local/local-cluster.js";
 
-/** The three hosts. Calls to its methods must not overlap. */
+/** The three hosts of `drumline dev`. Calls to the methods of this class must not overlap. */
 export class DevHosts {
   readonly #cluster: LocalCluster;
   readonly #output: Output;

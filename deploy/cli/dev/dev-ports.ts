@@ -10,7 +10,10 @@ const STEP = 10;
 const OBJECTS = 3;
 const HOSTS = [0, STEP, 2 * STEP];
 const MASTER = 3 * STEP;
-/** Marks the ports as taken while their processes start or restart. */
+/**
+ * Offset of a port that `drumline dev` keeps bound, to mark the block of ports as taken while its processes start or
+ * restart.
+ */
 const MARK = MASTER + 3;
 /** Distance between the ports of two deployments. */
 const BLOCK = 4 * STEP;
@@ -31,7 +34,10 @@ export function parsePort(text: string): number {
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }
 
-/** Exactly the ports from `first` on; 0 = any. Rejects with DL_ERR_ADDRESS_IN_USE. */
+/**
+ * Claims the block of ports that begins at `first`, or any free ports if `first` is 0. Rejects with
+ * DL_ERR_ADDRESS_IN_USE.
+ */
 export async function givenPorts(first: number): Promise<DevPorts> {
   if (first === 0) {
     const ports = await freePortTriples(1 + 2 * HOSTS.length);
@@ -43,7 +49,7 @@ export async function givenPorts(first: number): Promise<DevPorts> {
   throw new OpError("DL_ERR_ADDRESS_IN_USE", what);
 }
 
-/** The first block of ports that is free, or any ports if none is. */
+/** Claims the first block of ports that is free, or any free ports if no block is. */
 export async function steadyPorts(first = DEFAULT_PORT): Promise<DevPorts> {
   for (let base = first; base < first + BLOCKS * BLOCK; base += BLOCK) {
     if ((await claim(base)) === undefined) return portsFrom(base);

@@ -43,7 +43,7 @@ export async function runDev(output: Output, file: string, flags: DevFlags = {})
   const first = flags.ports === undefined ? undefined : parsePort(flags.ports);
   const keep = flags.data === undefined ? undefined : resolve(flags.data);
   const path = resolve(file);
-  // Callers then also get the text of exceptions in commands.
+  // In development mode, callers also get the text of exceptions in commands.
   process.env["NODE_ENV"] ??= "development";
   const module = await checkModule(path);
   const data = keep === undefined ? undefined : await openDevData(keep, module.app);
@@ -87,7 +87,8 @@ interface Running {
 }
 
 /**
- * Until `stop`, restarts the hosts after each change, and restarts those that exit. No host starts on a broken module.
+ * Until `stop` aborts, restarts the hosts after each change of a source file, and restarts those that exit. No host is
+ * started with a broken module.
  */
 async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
   const hosts = new DevHosts(cluster, output, stop);
@@ -113,14 +114,17 @@ async function follow({ output, cluster, stop }: Running, path: string, first: C
   }
 }
 
-/** Resolves to the problem if the hosts cannot use the module. */
+/** Checks the changed module. Resolves to a description of the problem if the hosts cannot use it. */
 async function checkAgain(path: string, app: string, stop: AbortSignal): Promise<CheckedModule | string> {
   const checked = await checkModule(path, stop).catch(errorText);
   if (typeof checked === "string" || checked.app === app) return checked;
   return `The module is now app "${checked.app}", but the objects belong to "${app}": change its name back.`;
 }
 
-/** Checks the flags here, because a host would report a mistake only in its log. */
+/**
+ * Returns the host flags for `objectsHosts` and `objectsOrigins`. It validates them here, because a host would report a
+ * mistake only in its log.
+ */
 function allowedOf(flags: DevFlags): string[] {
   return settingsOf("nodehost").flatMap(({ key, flag, env }) => {
     if (key !== "objectsHosts" && key !== "objectsOrigins") return [];
@@ -138,7 +142,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
   await cluster.startHosts(HOSTS);
   const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
   try {
-    // A new master first waits for hosts that it may not know yet.
+    // Retry, because a new master first waits for hosts that it may not know yet.
     for (const endMs = performance.now() + READY_LIMIT_MS; ; await sleep(100)) {
       try {
         await confirmMove(masters);

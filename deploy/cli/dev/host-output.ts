@@ -9,7 +9,10 @@ import { isOwnFrame } from "../process/stray-errors.js";
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** With --json everything goes to stderr, so that stdout has only the events of `dev`. */
+/**
+ * Prints one line of a host's output, if it is relevant. With --json everything goes to stderr, so that stdout has only
+ * the events of `dev`.
+ */
 export function showHostLine(output: Pick<Output, "json" | "line" | "note" | "paint">, line: ProcessLine): void {
   const { name, stream, text } = line;
   const fields = fieldsOf(text);
@@ -33,9 +36,12 @@ function fieldsOf(text: string): Fields {
   }
 }
 
-/** Callers choose keys and may choose the text of an error, so all of it is escaped. */
+/**
+ * Formats a log event, or returns no lines if it is not worth showing. Callers choose keys and may choose the text of
+ * an error, so all of it is escaped.
+ */
 function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[] {
-  // The trace begins with the same text, unless there are codes or causes.
+  // Drop `text` if the stack trace begins with the same text. The two differ if the error has codes or causes.
   if (String(Object(err).stack).startsWith(`${fields["text"]}\n`)) Reflect.deleteProperty(fields, "text");
   const isOfObject = "method" in fields || "key" in fields;
   if (level !== "error" && !(level === "warn" && isOfObject)) return [];

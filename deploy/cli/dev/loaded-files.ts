@@ -23,7 +23,7 @@ export function trackLoadedFiles(): () => LoadedFile[] {
     known.add(path);
     if (path.includes(`${sep}node_modules${sep}`) || isOwnFile(path)) return;
     fresh.push([path, versionOf(path)]);
-    // Its fields `imports`, `exports` and `type` decide what is loaded.
+    // Watch the nearest package.json too, because its fields `imports`, `exports` and `type` decide what is loaded.
     const manifest = nearestFile(dirname(path), "package.json");
     if (manifest !== undefined) add(manifest);
   };
@@ -46,7 +46,8 @@ export function trackLoadedFiles(): () => LoadedFile[] {
   session.post("Debugger.setSkipAllPauses", { skip: true });
   const { cache } = createRequire(import.meta.url);
   return () => {
-    // JSON files are not scripts. Node keeps them here, also those that were imported.
+    // V8 does not report JSON files, because they are not scripts. Node keeps them in `require.cache`, even if they
+    // were imported.
     for (const path of Object.keys(cache)) add(path);
     return fresh.splice(0);
   };
@@ -59,7 +60,7 @@ function basesOf(path: string): string[] {
   return [...list.matchAll(/"(\.[^"]*?)(\.json)?"/g)].map(([, name]) => resolve(dirname(path), `${name}.json`));
 }
 
-/** Changes when the file does. Empty if there is no such file. */
+/** Returns a string that changes whenever the file does, or "" if there is no such file. */
 export function versionOf(path: string): string {
   try {
     const { mtimeMs, size, ino } = statSync(path);

@@ -1,11 +1,15 @@
 /**
- * The source files of a module that `drumline dev` watches: those that its check has loaded, and those that the hosts
- * load later, for example inside of a command. They are polled, because editors may replace a file, which ends a watch.
+ * The source files of a module that `drumline dev` watches: those that check-module.ts has loaded, and those that the
+ * hosts load later, for example inside of a command. They are polled, because editors may replace a file, which ends a
+ * watch.
  */
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { type LoadedFile, versionOf } from "./loaded-files.js";
 
-/** The file beside their configuration to which the hosts append a line of JSON for each file that they load. */
+/**
+ * Name of the file to which the hosts append a line of JSON for each file that they load. It lies beside their
+ * configuration file.
+ */
 export const LOADED_LIST = "loaded-files.jsonl";
 export const POLL_MS = 250;
 

@@ -28,7 +28,10 @@ const LOCAL_NAMES = ["localhost", "127.0.0.1"];
 const NAME = /^[A-Za-z0-9_][\w-]*(\.[\w-]+)*$/;
 /** The limit of X.509 for the name in a subject. */
 const NAME_CHARS_MAX = 64;
-/** The files of the CAs lie beside the directories of the certificates. */
+/**
+ * Matches the names of the CA files, which lie beside the certificates' directories. No certificate may have such a
+ * name.
+ */
 const FILE_OF_CA = /^(nats-)?ca\.(crt|key)/i;
 
 /** Options of the command. */
@@ -41,14 +44,19 @@ interface Order {
   readonly name: string;
   /** Further names of a machine, or the role of a client. */
   readonly more: readonly string[];
-  /** The command line does not give `more`, so a renewal keeps what the certificate has. */
+  /**
+   * True if the command line does not give `more`. A renewal then keeps the names or role of the existing certificate.
+   */
   readonly isDefault: boolean;
 }
 
 /** Properties that are read from the certificate that is being renewed. */
 type Existing = Pick<Order, "kind" | "more">;
 
-/** Overrides the standard message and hint of its error code, which are about replicas. */
+/**
+ * The error for a certificate that was not made. It overrides the standard message and hint of its code, which are
+ * about replicas.
+ */
 class NotMade extends OpError {
   constructor(what: string) {
     super("DL_ERR_INVALID_OPERATION");
@@ -60,7 +68,7 @@ class NotMade extends OpError {
   }
 }
 
-/** Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_INVALID_OPERATION. */
+/** Makes or renews the certificates. Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_INVALID_OPERATION. */
 export async function runCertificates(
   output: Output,
   directory: string,
@@ -96,7 +104,7 @@ export async function runCertificates(
   );
 }
 
-/** "a", "a,b,c", or one machine with further names: "a=a.example,10.0.0.1". */
+/** Parses a machine argument: "a", "a,b,c", or one machine with further names: "a=a.example,10.0.0.1". */
 function machinesOf(word: string): Order[] {
   const at = word.indexOf("=");
   const names = at < 0 ? splitList(word) : [word.slice(0, at)];
@@ -123,7 +131,10 @@ function clientOf(word: string): Order {
   return { kind: "client", name, more: [role], isDefault: word === name };
 }
 
-/** A forgotten `--client` would otherwise give a caller the rights of a machine unnoticed. */
+/**
+ * Returns the warning for a certificate that changes between client and machine. Without it, a forgotten `--client`
+ * would silently give a caller the rights of a machine.
+ */
 function changeOfKind(directory: string, name: string, { kind, more }: Existing): string {
   const [change, flag] =
     kind === "client"
@@ -172,7 +183,7 @@ async function prepare(directory: string): Promise<void> {
     const why = systemCode(error) === "ENOENT" ? "it is not on the PATH" : errorText(error);
     throw new NotMade(`certificates are made by openssl, but ${why}: install it`);
   });
-  // The script would make a new CA, whose certificates no running process trusts.
+  // Without the key, the script would make a new CA, whose certificates no running process trusts.
   if (existsSync(join(directory, "ca.crt")) && !existsSync(join(directory, "ca.key"))) {
     const what = `${directory} has a CA without its ca.key: run this where that is, or give a new directory for a new CA`;
     throw new NotMade(what);

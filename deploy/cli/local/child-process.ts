@@ -94,7 +94,10 @@ export class DrumlineProcess {
     return this.#exit === undefined;
   }
 
-  /** Rejects with ClusterFailure if the process ends or writes nothing in time. */
+  /**
+   * Resolves to the process's ready line. Rejects with ClusterFailure if the process exits or prints no such line in
+   * time.
+   */
   ready(): Promise<ReadyLine> {
     return this.#ready;
   }
@@ -157,7 +160,7 @@ export class DrumlineProcess {
   }
 }
 
-/** Undefined for all other lines. */
+/** Parses the line `{"event":"ready",…}`. Returns undefined for all other lines. */
 export function parseReadyLine(line: string): ReadyLine | undefined {
   let value: unknown;
   try {
@@ -181,7 +184,10 @@ export function parseReadyLine(line: string): ReadyLine | undefined {
   };
 }
 
-/** Removes the settings of this process from the environment, and adds those that must be set before Node starts. */
+/**
+ * Returns the environment for a child process: without this process's Drumline settings, and with the variables that
+ * must be set before Node starts.
+ */
 export function childEnvironment(): NodeJS.ProcessEnv {
   const env: NodeJS.ProcessEnv = { ...process.env, UV_THREADPOOL_SIZE: "16" };
   delete env["NODE_TEST_CONTEXT"];

@@ -23,7 +23,10 @@ export interface ClusterLifecycleView {
   end(): void;
 }
 
-/** One Ctrl-C can arrive twice: from the terminal, and from npm, which forwards it. */
+/**
+ * Signals within this time count as one, because one Ctrl-C can arrive twice: from the terminal, and from npm, which
+ * forwards it.
+ */
 const SAME_KEY_MS = 1_000;
 /** SIGHUP is sent when the terminal is closed. */
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
@@ -48,13 +51,14 @@ export async function withCluster(
     void cluster.stop();
   };
   for (const signal of SIGNALS) process.on(signal, onSignal);
-  // A parent with an IPC channel takes the place of the terminal. `connected` is undefined without a channel.
+  // If a parent has an IPC channel, its disconnect counts like a closed terminal. `connected` is undefined without a
+  // channel.
   const onDisconnect = (): void => {
     if (!stop.signal.aborted) onSignal("SIGHUP");
   };
   process.on("disconnect", onDisconnect);
   if (process.connected === false) onDisconnect();
-  // If the reader of the output is gone, main.ts exits immediately.
+  // Also clean up synchronously at exit, because main.ts exits immediately if the reader of its output is gone.
   const onExit = (): void => {
     cluster.kill();
     if (keep === undefined) remove(directory);
@@ -82,7 +86,9 @@ export function exitCodeOf(stop: AbortSignal): number {
   return 128 + constants.signals[stop.reason as NodeJS.Signals];
 }
 
-/** Retries, because a killed process may still create a file while its directory is removed. */
+/**
+ * Removes the directory. It retries, because a killed process may still create a file while its directory is removed.
+ */
 function remove(directory: string): void {
   rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
 }

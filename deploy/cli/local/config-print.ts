@@ -20,7 +20,7 @@ export async function runConfigPrint(
   }
   const { loaded, missing } = await loadedFor(kind, flags, configPath);
   for (const text of loaded.warnings) output.note(`warning: ${text}`);
-  // Without `ports` the addresses have no port yet.
+  // Without the setting `ports`, the addresses have the placeholder port 0, which is not shown.
   const open = openAddresses(loaded.values).map((address) => address.replace(/:0$/, ""));
   if (open.length > 0) {
     const where = [...new Set(open)].join(" or ");
@@ -37,7 +37,8 @@ export async function runConfigPrint(
 }
 
 /**
- * Required settings that are normally given on the command line. This command works without them, using these values.
+ * Required settings that are normally given on the command line. `config print` works without them, by using these
+ * placeholders.
  */
 const TOLD_AT_START: Readonly<Record<string, string>> = { data: "-", ports: "0" };
 

@@ -23,7 +23,10 @@ export interface InitFlags {
   readonly downAfter?: string;
 }
 
-/** Throws DL_ERR_FILE_EXISTS, DL_ERR_INVALID_ARGUMENT or DL_ERR_INVALID_ADDRESS. */
+/**
+ * Writes the configuration file of a new deployment. Throws DL_ERR_FILE_EXISTS, DL_ERR_INVALID_ARGUMENT or
+ * DL_ERR_INVALID_ADDRESS.
+ */
 export function runInit(output: Output, flags: InitFlags, configPath: string | undefined): void {
   const path = configPath ?? DEFAULT_CONFIG_FILE;
   const masters = masterAddresses(flags.masters);
@@ -49,7 +52,7 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
     );
 }
 
-/** Accepts ports or host:port. Each master uses this port and the two above it. */
+/** Parses `--masters`, a list of ports or host:port. Each master uses this port and the two above it. */
 function masterAddresses(text: string): string[] {
   const words = text.split(",").map((word) => word.trim());
   const masters = words.map((word) => (/^\d+$/.test(word) ? `127.0.0.1:${word}` : word));

@@ -14,9 +14,9 @@ import { childEnvironment, DrumlineProcess, type ProcessOptions } from "./child-
 import { freePortTriples } from "./ports.js";
 import { ClusterFailure } from "./wait.js";
 
-/** Short, because callers poll. */
+/** Timeout of a call to the masters. It is short, because callers poll. */
 const CALL_MS = 2_000;
-/** Long, because shards are created one after another. */
+/** Timeout for creating shards. It is long, because they are created one after another. */
 export const CREATE_MS = 20_000;
 
 export interface ClusterOptions {
@@ -32,7 +32,9 @@ export interface ClusterOptions {
   readonly fixedHostPorts?: boolean;
   /** Base ports of the masters and of the hosts. Default: free ones. */
   readonly ports?: { readonly masters: readonly number[]; readonly hosts: readonly number[] };
-  /** Working directory, output and further variables of the hosts. Default: `directory`, and only their logs. */
+  /**
+   * Options for the host processes. By default they run in `directory`, and their output goes only to their log files.
+   */
   readonly hostProcess?: Pick<ProcessOptions, "cwd" | "onOutput" | "env" | "readyLimitMs">;
   /** Id of the deployment, whose data may be in `directory`. Default: `drumline init` makes a new one. */
   readonly deploymentId?: number;
@@ -86,7 +88,7 @@ export class LocalCluster {
   get configPath(): string {
     return join(this.#options.directory, "drumline.yaml");
   }
-  /** Client of the masters, for whichever one leads. */
+  /** A client for the masters' admin API, which reaches whichever master leads. */
   get control(): MasterClient {
     if (this.#control === undefined) throw new ClusterFailure("masters are not started");
     return this.#control;
@@ -287,7 +289,7 @@ async function awaitHost(host: Member): Promise<void> {
   }
 }
 
-/** The status as this one master gives it. */
+/** Asks the master at this address for its status. */
 export async function statusAt(apiAddress: string, timeoutMs = CALL_MS): Promise<DetailedStatus> {
   const client = new MasterClient(apiAddress);
   try {

@@ -1,5 +1,5 @@
 /**
- * Reserves ports on 127.0.0.1 for processes that start later or restart. No other user of this file gets the same
+ * Reserves ports on 127.0.0.1 for processes that start later or restart. No other caller of this module gets the same
  * ports, even in another process, until the reserving process has ended.
  */
 import { readFileSync } from "node:fs";
@@ -29,8 +29,8 @@ export async function freePortTriples(count: number): Promise<number[]> {
 }
 
 /**
- * Reserves the ports if all are free, by listening on `markPort` until this process ends. The system frees a bound port
- * in any case, so the reservation cannot outlive the process. Otherwise resolves to a port that is not free.
+ * Reserves the ports by listening on `markPort` until this process exits. The operating system then frees that port, so
+ * the reservation cannot outlive the process. Resolves to undefined on success, or else to a port that is not free.
  */
 export async function claimPorts(ports: readonly number[], markPort: number): Promise<number | undefined> {
   const mark = await tryListen(markPort);

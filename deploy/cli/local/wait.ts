@@ -3,7 +3,7 @@
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText } from "../../../shared/errors.js";
 
-/** Something did not happen. The message is shown to the user. */
+/** A step of the local cluster has failed or timed out. The message is shown to the user. */
 export class ClusterFailure extends Error {
   override readonly name = "ClusterFailure";
 }

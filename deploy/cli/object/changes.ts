@@ -1,4 +1,4 @@
-/** `object changes`: runs the feed into an archive, or to stdout, until the process is told to stop. */
+/** `object changes`: writes the change feed to an archive, or to stdout, until the process is told to stop. */
 import { once } from "node:events";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,7 +21,10 @@ import { ArchiveWriter } from "./archive/writer.js";
 const IDLE_MS = 2_000;
 /** Interval of the progress lines of an archiver that has caught up. */
 const REPORT_MS = 60_000;
-/** A new deployment answers shortly before `serve --change-log` has turned its log on. */
+/**
+ * How long to retry while the change log is off. A new deployment answers shortly before `serve --change-log` has
+ * turned the log on.
+ */
 const LOG_WAIT_MS = 30_000;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
@@ -34,11 +37,11 @@ export interface ChangesFlags {
 
 interface Sink {
   readonly idleMs?: number;
-  /** Called at the start of each loop of the feed. */
+  /** Returns the cursor at which the change feed starts. Called each time the feed is started again. */
   cursor(): string | undefined;
-  /** False makes the feed begin again at `cursor`. */
+  /** Receives a batch. Returning false makes the feed start again at `cursor`. */
   add(batch: RecordBatch): boolean | Promise<boolean>;
-  /** Without it, a gap ends the command. */
+  /** Called if the cursor has expired, so that changes are missing. Without this method, that ends the command. */
   onGap?(reason: string): void;
 }
 
@@ -131,8 +134,9 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
 }
 
 /**
- * Once the deployment has answered, this retries through any outage. Each attempt finds the masters and hosts again,
- * because `cluster grow` gives them other addresses and certificates.
+ * Reads the change feed into `sink` until it is stopped. Once the deployment has answered, this retries through any
+ * outage. Each attempt finds the masters and hosts again, because `cluster grow` gives them other addresses and
+ * certificates.
  */
 async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Promise<void> {
   let hasAnswered = false;
@@ -157,7 +161,7 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
       const isLogOff = error.code === "DL_ERR_NO_CHANGE_LOG";
       logOffSinceMs = isLogOff ? (logOffSinceMs ?? performance.now()) : undefined;
       const awaitsLog = logOffSinceMs !== undefined && performance.now() - logOffSinceMs < LOG_WAIT_MS;
-      // Without a log, the message names whichever shard answers first.
+      // If the change log is off, compare the code instead of the message, which names whichever shard answers first.
       const reason = isLogOff ? error.code : error.message;
       if (error.code === "DL_ERR_CURSOR_EXPIRED" && sink.onGap !== undefined) sink.onGap(error.message);
       else if (!hasAnswered || !(awaitsLog || mayPass(error))) throw error;
@@ -172,7 +176,10 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
   }
 }
 
-/** A restore deletes the keyspace before it creates it again. */
+/**
+ * True if the error may be temporary. That includes a missing keyspace, because a restore deletes the keyspace before
+ * it creates it again.
+ */
 function mayPass({ retryable, outcome, code }: OpError): boolean {
   return retryable || outcome === "unknown" || code === "DL_ERR_KEYSPACE_NOT_FOUND";
 }

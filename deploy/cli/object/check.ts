@@ -1,4 +1,4 @@
-/** `object check`: tries a module on all that a backup holds, without masters or hosts. */
+/** `object check`: tests a module of objects against all data in a backup, without masters or hosts. */
 import { Console } from "node:console";
 import { tmpdir } from "node:os";
 import type { MasterView } from "../../../master/db/index.js";
@@ -22,7 +22,10 @@ export interface CheckFlags {
   readonly force?: boolean;
 }
 
-/** Resolves to the exit code. The module runs in this process, and must not be able to make it exit with code 0. */
+/**
+ * Runs the check, and resolves to the exit code. The module runs in this process, and must not be able to make it exit
+ * with code 0.
+ */
 export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {
     call.output.note(escaped(`drumline: ${module} has ended the process, or never finishes loading`));
@@ -73,13 +76,16 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
 async function loadDefinitions(module: string) {
   const [app] = await loadApps([module]);
   if (app === undefined || !isObjectApp(app)) throw new OpError("DL_ERR_APP_INVALID", `${module} exports no objects`);
-  // A machine on disk touches its directory only when it is opened.
+  // Any directory will do: an on-disk state machine touches its directory only when it is opened.
   const machine = await Reflect.apply(app.create, app, [1, 1, { dataDir: tmpdir() }]);
   const definitions: ReadonlyMap<string, ObjectDefinition> = machine.definitions;
   return { app: app.name, definitions };
 }
 
-/** The keyspaces of the module's app. The file of a new release often has another name, so the only keyspace will do. */
+/**
+ * Returns the keyspaces to check: those that run the module's app. If the backup has only one keyspace, that is chosen
+ * whatever its app, because the file of a new release often has a different name.
+ */
 function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);
   const chosen = ordinary.length === 1 ? ordinary : ordinary.filter(({ spec }) => appWith(spec.app, "memory") === app);

@@ -21,10 +21,13 @@ export interface ErrorFlags {
 
 /** Longer arguments are truncated in the text output. */
 const ARGUMENTS_CHARS_MAX = 1_000;
-/** Printed failures that `follow` remembers while a shard or host is silent. */
+/** Maximum number of printed failures that `follow` remembers while a shard or host is silent. */
 const SEEN_MAX = 200_000;
 
-/** The exit code is 1 if a shard or host did not answer, so that an empty list is not taken for good news. */
+/**
+ * Prints the failures of objects. The exit code is 1 if a shard or host did not answer, so that an empty list is not
+ * taken for good news.
+ */
 export function showErrors(call: Call, { keyspace, type, key }: Named, flags: ErrorFlags): Promise<number> {
   const { output } = call;
   return withKeyspace(call, keyspace, async (client) => {
@@ -56,7 +59,7 @@ interface Following {
 }
 
 /**
- * Prints what the previous answers did not have. It keeps running through host restarts, which is when it is needed
+ * Polls for failures, and prints those that are new. It keeps running through host restarts, which is when it is needed
  * most.
  */
 async function follow({ output }: Call, first: Following, signal: AbortSignal | undefined): Promise<number> {
@@ -91,7 +94,10 @@ function sourceOf(reason: string): string {
   return reason.slice(0, reason.indexOf(": "));
 }
 
-/** `retry` changes the time of the next run, which is not a new failure. */
+/**
+ * Returns a string that identifies a failure. It leaves out `dueMs`, because `object retry` changes the time of the
+ * next run, which is not a new failure.
+ */
 function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
   const { shardId, type, key, name, id, timeMs, hostId, failures, error, args } = failure;
   return valueToJson([shardId, type, key, name, id, timeMs, hostId, failures, error, args]);
@@ -131,7 +137,7 @@ export function failureLines(failure: ObjectFailure, named: HostNames): string[]
   return lines.flatMap((line) => (line ? escaped(line) : []));
 }
 
-/** For example `cancel ["late"]`, as `object call` takes it. */
+/** Formats a call as `object call` takes it, for example `cancel ["late"]`. */
 export function callText({ name, args }: Pick<ObjectFailure, "name" | "args">): string {
   if (args === undefined) return name === "alarm" ? "" : `${name} (arguments not kept)`;
   const json = valueToJson(args);

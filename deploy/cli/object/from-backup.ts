@@ -18,7 +18,10 @@ interface Selection {
   readonly directory: string;
 }
 
-/** Checks all shards before it resolves, so that a damaged backup exports nothing. */
+/**
+ * Resolves to an iterable of the keyspace's objects in the backup. It verifies all shards before it resolves, so that a
+ * damaged backup exports nothing.
+ */
 export async function storedObjects(call: Call, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
   const { keyspace, type, force, directory } = selection;
   const backup = await StoredBackup.open(call, selection.from);

@@ -1,5 +1,5 @@
 /**
- * Imports a file of objects in two passes.
+ * Imports a file of objects in two passes: a dry run, and then the actual import.
  *
  * Invariant: nothing is written unless every line has passed all checks, also those of the hosts.
  */
@@ -44,7 +44,7 @@ export class ImportFile {
     onSkipped: NonNullable<ImportOptions["onSkipped"]>,
   ): Promise<ImportCounts> {
     const placeOf = (): string => `${this.#file}, line ${this.#number}`;
-    // The second pass repeats most warnings of the first.
+    // Print each warning only once, because the second pass repeats most warnings of the first.
     const warned = new Set<string>();
     const onWarning = (text: string): void => {
       if (!warned.has(text)) warn(text);
@@ -102,9 +102,15 @@ export class ImportFile {
   }
 }
 
-/** Finds lines that contradict each other, of which an import would silently drop one. It keeps no states. */
+/**
+ * Detects two lines for the same object with different content, of which an import would silently drop one. It stores
+ * only checksums, not the objects' states.
+ */
 class SeenObjects {
-  /** Places in the two lists, by slot and name. One Map could not hold more than 16 million objects. */
+  /**
+   * Each object's index into `#numbers` and `#checksums`, by hash slot and then by name. A single Map could not hold
+   * more than 16 million objects.
+   */
   readonly #places = new Map<number, Map<string, number>>();
   readonly #numbers: number[] = [];
   readonly #checksums: number[] = [];
@@ -115,7 +121,7 @@ class SeenObjects {
     const places = this.#places.get(slot) ?? new Map<string, number>();
     this.#places.set(slot, places);
     const name = `${record.type} ${record.key}`;
-    // JSON lacks undefined, so that value would put every record on the slow path of `valueToJson`.
+    // Replace undefined by null. JSON has no undefined, so it would put every record on the slow path of `valueToJson`.
     const checksum = crc32(valueToJson({ ...record, version: record.version ?? null, wakeAt: record.wakeAt ?? null }));
     const place = places.get(name);
     if (place !== undefined) return this.#checksums[place] === checksum ? undefined : this.#numbers[place];

@@ -17,7 +17,7 @@ interface NamedObject {
   readonly key: string;
 }
 
-/** Fails if there is neither an object nor a message for it. */
+/** Prints one object. The exit code is 1 if there is neither an object nor a task for it. */
 export async function getObject(call: Call, { keyspace, type, key }: NamedObject): Promise<number> {
   const { output } = call;
   const isThere = (found: ObjectInspection): boolean =>
@@ -69,7 +69,10 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
   for (const text of givenUp.flatMap((effect) => failureLines(effect, named))) output.line(`  ${text}`);
 }
 
-/** A refusal is an answer of the object, so it goes to stdout, but the exit code is 1. */
+/**
+ * Calls a method of an object, and prints the result. A `Refusal` is an answer of the object, so it goes to stdout, but
+ * the exit code is 1.
+ */
 export async function callObject(call: Call, named: NamedObject, method: string, json = "[]"): Promise<number> {
   const { keyspace, type, key } = named;
   const { output } = call;

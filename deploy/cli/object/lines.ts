@@ -10,7 +10,10 @@ import { invalid } from "../../../shared/input/arguments.js";
 import { decoderFor, encodingProblem } from "../../../shared/input/input-text.js";
 import { LIMITS } from "../../../shared/limits.js";
 
-/** One byte of a value takes up to 22 characters of JSON. A state with a page of rows and one of timers has under 2 MiB. */
+/**
+ * Maximum length of a line. One byte of a value takes up to 22 characters of JSON, and a state with one page of rows
+ * and one page of timers is under 2 MiB.
+ */
 const LINE_CHARS_MAX = 2 * 22 * LIMITS.objectStateBytesMax;
 const FIELDS: ReadonlySet<string> = new Set(Object.values(RECORD_FIELDS).flat());
 const EXAMPLE = '{"type":"account","key":"alice","state":{…}}';
@@ -22,7 +25,10 @@ export interface ObjectLine {
   readonly number: number;
 }
 
-/** Checks only the form of each line. Throws DL_ERR_INVALID_ARGUMENT with the file and the line. */
+/**
+ * Yields the objects of a file. Checks only the format of each line. Throws DL_ERR_INVALID_ARGUMENT with the file and
+ * the line.
+ */
 export async function* readObjectLines(file: string): AsyncGenerator<ObjectLine> {
   let number = 1;
   let line = "";
@@ -62,8 +68,8 @@ async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<s
 }
 
 /**
- * Cuts after each line feed, so that the lines before a wrong byte are counted before the decoder fails. Complete lines
- * of valid UTF-8 cannot fail, and stay in one piece.
+ * Splits a chunk after each line feed, so that the lines before an invalid byte are counted before the decoder fails.
+ * Complete lines of valid UTF-8 cannot fail, and stay in one piece.
  */
 function* piecesOf(chunk: Buffer, encoding: string): Generator<Buffer> {
   const [first, last] = [chunk.indexOf("\n") + 1, chunk.lastIndexOf("\n") + 1];
@@ -82,7 +88,8 @@ function recordOf(line: string, place: string): ObjectRecord {
   if (/^\s*(\[|\{\s*$)/.test(line)) {
     throw invalid(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
   }
-  // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
+  // Replace leading whitespace by spaces, which keeps the column numbers in error messages right. It may be a
+  // byte-order mark, which concatenated files have in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
   const fields = Object(valueFromJson(json, place));
   const { type, key, version, wakeAt, expireAt, timers, collection, rows } = fields;
@@ -103,7 +110,7 @@ function recordOf(line: string, place: string): ObjectRecord {
     if (!Number.isSafeInteger(fields[name] ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
   }
   const data = {
-    // The import refuses an ifRevision without a value, so that must not get lost here.
+    // Keep `ifRevision` even if it has no value, so that the import can reject it.
     ...("ifRevision" in fields && { ifRevision: fields.ifRevision }),
     ...(wakeVersion !== undefined && { wakeVersion }),
     ...(wakeSeed !== undefined && { wakeSeed }),

@@ -9,7 +9,7 @@ import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { typesOf, withKeyspace } from "../common/objects.js";
 
-/** The arguments of a verb. An omitted type or key selects all. */
+/** The arguments of an `object` subcommand. An omitted type or key selects all. */
 export interface Named {
   readonly keyspace: string;
   readonly type: string | undefined;

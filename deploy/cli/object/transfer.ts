@@ -34,7 +34,7 @@ export interface TransferFlags {
   readonly dryRun?: boolean;
 }
 
-/** Without a file, the lines go to stdout. */
+/** Exports objects from a running keyspace, a backup or an archive. Without a file, the lines go to stdout. */
 export async function exportObjects(
   call: Call,
   keyspace: string,
@@ -86,8 +86,8 @@ export async function exportObjects(
         );
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
-      // Older versions refuse the field, and scripts compare exports. So only keyspaces with a change log get it by
-      // default.
+      // Include revisions by default only if the keyspace has a change log, because older versions reject the field,
+      // and scripts compare exports.
       const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
       await write(client.export(type, { revisions }));
     });
@@ -101,7 +101,7 @@ function isArchive(from: string): boolean {
   try {
     return BASE_NAME.test(basename(from)) || basesIn(from).length > 0;
   } catch {
-    // It may name a backup that only the masters can read.
+    // `from` is not readable here, but may name a backup that only the masters can read.
     return false;
   }
 }
@@ -130,7 +130,9 @@ async function exportArchive(
   }
 }
 
-/** Names the objects whose type no host has, because an import with the same module refuses them. */
+/**
+ * Returns a warning for each type of objects that no host defines, because an import with the same module refuses them.
+ */
 function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefined): string[] {
   const known = shards.flatMap(({ versions }) => Object.values(versions).flatMap(Object.keys));
   const counts = new Map<string, number>();
@@ -144,7 +146,10 @@ function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefi
   );
 }
 
-/** The file gets its name when it is complete, so that nobody imports half of an export. */
+/**
+ * Writes the lines to a file or to stdout. The file gets its final name only when it is complete, so that nobody
+ * imports half of an export.
+ */
 async function writeLines(file: string | undefined, lines: AsyncIterable<string> | Iterable<string>): Promise<void> {
   if (file === undefined) return await pipeline(lines, process.stdout, { end: false });
   const partial = `${file}.partial`;
@@ -157,7 +162,10 @@ async function writeLines(file: string | undefined, lines: AsyncIterable<string>
   }
 }
 
-/** Fails if an object with `ifRevision` was not replaced, so that a script can repeat its correction. */
+/**
+ * Imports a file of objects. The exit code is 1 if an object with `ifRevision` was not replaced, so that a script can
+ * repeat its correction.
+ */
 export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<number> {
   const { replace = false, dryRun = false } = flags;
   const source = new ImportFile(

@@ -17,11 +17,11 @@ import { isOwnFrame } from "./stray-errors.js";
 const APP_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 const NEEDS_COMPILER = ["ERR_UNKNOWN_FILE_EXTENSION", "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX"];
-/** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
+/** Loads each app by its built-in name or its module path. Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
 export async function loadApps(wanted: readonly string[]): Promise<App[]> {
   const builtin = new Map(builtinApps().map((app) => [app.name, app]));
   const apps = new Map<string, App>();
-  // A module may be listed in the configuration file and given as a flag, too.
+  // Remove duplicates, because a module may be both listed in the configuration file and given as a flag.
   for (const word of new Map(wanted.map((word) => [builtin.has(word) ? word : resolve(word), word])).values()) {
     const isMain = word.startsWith(AS_MAIN) && !existsSync(word);
     const app = isMain
@@ -40,7 +40,7 @@ async function mainApp(path: string): Promise<App> {
   throw new OpError("DL_ERR_APP_INVALID", `${path} exports no objects: give a state machine with --app-module`);
 }
 
-/** If the module exports objects, `name` overrides the name of their app. */
+/** Loads the app of one module. If the module exports objects, `name` overrides the name of their app. */
 async function appOfFile(word: string, builtin: readonly string[], name?: string): Promise<App> {
   const path = resolve(word);
   if (!existsSync(path)) {
@@ -54,7 +54,8 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${why}`, { cause: error });
   }
   const exported = exportsOf(namespace);
-  // A module with objects among its named exports may use the member `app` of its default export for something else.
+  // Decide where to look for the app's name. A module with objects among its named exports may use the member `app` of
+  // its default export for something else.
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);
@@ -63,8 +64,9 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
 }
 
 /**
- * The named exports, and the members of the default export: `export default { Account }`, and every `module.exports`
- * whose names Node cannot find. A type of objects that is exported by name wins over another one with its name.
+ * Returns the named exports together with the members of the default export. That covers `export default { Account }`,
+ * and any `module.exports` whose names Node cannot detect. If both have an object type of the same name, the named
+ * export wins.
  */
 function exportsOf(namespace: object): object {
   const inner = "default" in namespace ? namespace.default : undefined;
@@ -74,7 +76,10 @@ function exportsOf(namespace: object): object {
   return { ...Object.fromEntries(members), ...namespace };
 }
 
-/** Node loads JavaScript by itself, unless that imports TypeScript which this version of Node cannot run. */
+/**
+ * Imports a module, and bundles it first if it is TypeScript. Node loads JavaScript by itself, unless that JavaScript
+ * imports TypeScript which this version of Node cannot run.
+ */
 async function importModule(path: string): Promise<object> {
   if (!isTypeScript(path)) {
     try {
@@ -87,7 +92,7 @@ async function importModule(path: string): Promise<object> {
   return await importTypeScript(path);
 }
 
-/** The message, and the place in the application where the error was thrown. */
+/** Returns the error's message, and the location in the application's code where it was thrown. */
 function whyNotLoaded(error: unknown): string {
   const lines = String(Object(error).stack).split("\n");
   const frames = lines.filter((line) => !isOwnFrame(line) && !line.includes("/node_modules/"));
@@ -95,7 +100,10 @@ function whyNotLoaded(error: unknown): string {
   return place === undefined ? errorText(error) : `${errorText(error)} (${place})`;
 }
 
-/** `npm init` writes "type": "commonjs", under which `import` in a .js file is a syntax error. */
+/**
+ * Returns a hint if a module has failed because it is treated as CommonJS. `npm init` writes "type": "commonjs", under
+ * which `import` in a .js file is a syntax error.
+ */
 function commonJsAdvice(path: string, error: unknown): string {
   if (!(error instanceof SyntaxError) || !path.endsWith(".js")) return "";
   const manifest = nearestFile(dirname(path), "package.json");
@@ -121,8 +129,9 @@ function objectAppOf(namespace: object, path: string, named?: string): App | und
 }
 
 /**
- * A module may export an app that `objectApp` of another copy of the package has made. The host can run only its own
- * state machine of objects, so it makes one with the same definitions. `exported` is the app as the module has it.
+ * Makes an app use this package's state machine for objects. A module may export an app that was made by `objectApp` of
+ * another installed copy of Drumline. The host can run only its own implementation, so this creates a state machine
+ * with the same definitions. `exported` is the app as the module exports it.
  */
 function withOwnObjects(app: App, exported: unknown): App {
   const marks = HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true };

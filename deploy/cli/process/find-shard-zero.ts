@@ -13,8 +13,8 @@ const ASK_MS = 2_000;
 type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
 
 /**
- * The newest answer; undefined if no master answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if one belongs to another
- * deployment.
+ * Asks these masters for the membership of shard 0. Resolves to the most current answer, or to undefined if no master
+ * answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if a master belongs to another deployment.
  */
 export async function askMasters(
   apiAddresses: readonly string[],

@@ -6,8 +6,8 @@ import { logFieldsOf } from "../../../shared/text/thrown.js";
 import type { ProcessLifecycle } from "./process-lifecycle.js";
 
 /**
- * Calls them one after the other. If one throws, logs its stack and rejects with DL_ERR_APP_INVALID. A shutdown ends the
- * wait, also for an app that ignores its signal.
+ * Calls each app's `onHostStart`, one after the other. If a call throws, logs its stack and rejects with
+ * DL_ERR_APP_INVALID. A shutdown ends the wait, also for an app that ignores its signal.
  */
 export async function startApps(
   apps: readonly App[],

@@ -1,19 +1,20 @@
 /**
  * Makes the functions of a bundle independent of esbuild's helper `__name`.
  *
- * A bundle renames what collides, and the helper gives functions and classes their names back. But a function may be
- * sent as text to a browser or a worker, where no helper exists. So each call gets the helper's code in its place.
+ * esbuild renames colliding identifiers, and the helper restores the `name` of functions and classes. But a function
+ * may be sent as text to a browser or a worker, where no helper exists. So each call of the helper is replaced by
+ * inline code.
  */
 
 const HELPER = "__name";
 const INLINE = '((named, value) => Object.defineProperty(named, "name", { value, configurable: true }))';
-/** esbuild writes the call as a statement, or after its annotation for a pure expression. */
+/** Matches a call of the helper. esbuild writes it as a statement, or after its annotation for a pure expression. */
 const CALL = /(?<=^ *|\/\* @__PURE__ \*\/ )__name(?=\()/g;
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 /** A digit of a source map has five bits of the number, and this bit set if more digits follow. */
 const MORE = 32;
 
-/** `mappings` is that field of the code's source map. */
+/** Generated code, and the `mappings` field of its source map. */
 export interface Mapped {
   readonly code: string;
   readonly mappings: string;
@@ -30,7 +31,10 @@ export function inlineNames({ code, mappings }: Mapped): Mapped {
   return { code: lines.join("\n"), mappings: mapped.join(";") };
 }
 
-/** Moves the segments after each of the columns. A segment begins with twice its distance from the previous segment. */
+/**
+ * Updates the source map of one line: shifts the segments that follow each of `columns` by the length that inlining
+ * adds. A segment begins with twice its distance from the previous segment.
+ */
 function shifted(segments: string, columns: readonly number[]): string {
   let column = 0;
   return segments.replace(/(?<=^|,)[g-z0-9+/]*[A-Za-f]/g, (digits) => {

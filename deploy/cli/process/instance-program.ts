@@ -15,7 +15,10 @@ const settings = settingsOfInstance(values, parent.instance);
 const fields = { instance: parent.instance };
 const lifecycle = new ProcessLifecycle(json);
 
-/** The first instance also answers for the others, because health checks of a machine usually ask one port. */
+/**
+ * Returns why this process is not ready, or "". The first instance also reports the other instances that are not ready,
+ * because health checks of a machine usually ask one port.
+ */
 function notReady(): string {
   const others = parent.notReady.filter((instance) => instance !== parent.instance);
   return parent.instance !== 1 || others.length === 0 ? "" : `not ready: instance ${others.join(", ")}`;

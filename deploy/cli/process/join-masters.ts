@@ -1,10 +1,10 @@
 /**
- * Finds the bus and the deployment of a NodeHost process. Configured values take precedence. With the setting
- * `masters`, the masters are asked for the rest; without it, or if they do not answer, the deployment id is asked for
- * on the bus.
+ * Determines the NATS servers and the deployment id of a NodeHost process. Configured values take precedence. With the
+ * setting `masters`, the masters are asked for the missing values. Without that setting, or if the masters do not
+ * answer, the deployment id is requested over NATS.
  *
  * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately, with the
- * NATS servers that the masters named last or with the default one, and asks again whenever it reaches none of them.
+ * NATS servers that the masters named last or with the default server, and asks again whenever it reaches none of them.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -48,7 +48,10 @@ interface Answer {
   readonly servers: readonly string[];
 }
 
-/** Rejects with DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_INVALID_CONFIG or DL_ERR_ABORTED. */
+/**
+ * Determines the deployment id, and connects to NATS. Rejects with DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_INVALID_CONFIG or
+ * DL_ERR_ABORTED.
+ */
 export async function joinMasters(options: JoinOptions): Promise<Joined> {
   const { values, env, hasNats } = options;
   const stored = (await readIdentity(createRealFiles(), values.data))?.deploymentId;
@@ -82,7 +85,10 @@ export async function joinMasters(options: JoinOptions): Promise<Joined> {
   return { bus, deploymentId, onOpen };
 }
 
-/** Asks the masters, and then on the bus, which may reach masters whose API this machine does not. */
+/**
+ * Waits until a master tells the deployment id. It asks the masters' API first, and then the bus, which may reach
+ * masters whose API this machine cannot reach.
+ */
 async function untilNamed({ values, env, signal, note }: JoinOptions, masters: Masters): Promise<Answer> {
   const mutualTls = securityOf(values)?.mutualTls;
   const unanswered = values.masters === undefined ? "" : `no master answers at ${masters.apiAddresses.join(", ")}`;
@@ -96,7 +102,7 @@ async function untilNamed({ values, env, signal, note }: JoinOptions, masters: M
       try {
         const signed = signedBus(bus, { mutualTls, signatures: values.controlSignatures, env });
         const deploymentId = await discoverDeployment(signed, env, { timeoutMs: ASK_BUS_MS, signal });
-        // The masters may have started just now.
+        // Ask the masters' API once more, because they may have started just now.
         const late = await masters.ask();
         if (late === undefined && unanswered !== "") {
           env.logger.warn({ deploymentId }, `${unanswered}, so this host joins the deployment that answers on the bus`);
@@ -116,7 +122,7 @@ async function untilNamed({ values, env, signal, note }: JoinOptions, masters: M
   throw new OpError("DL_ERR_ABORTED", "told to stop before a master named the deployment");
 }
 
-/** The masters of the setting `masters`. */
+/** Queries the masters that are listed in the setting `masters`. */
 class Masters {
   readonly apiAddresses: readonly string[];
   readonly #env: Env;
@@ -129,7 +135,10 @@ class Masters {
     this.#access = new Access({ tls: values.masters === undefined ? undefined : securityOf(values)?.mutualTls });
   }
 
-  /** Undefined if none answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if they belong to several deployments. */
+  /**
+   * Asks the masters for the deployment id and NATS servers. Resolves to undefined if none answers. Rejects with
+   * DL_ERR_DEPLOYMENT_MISMATCH if they belong to several deployments.
+   */
   async ask(): Promise<Answer | undefined> {
     const answers = await this.#answers();
     const ids = [...new Set(answers.map(({ deploymentId }) => deploymentId))];
@@ -183,7 +192,10 @@ function readServers(path: string): string[] {
   }
 }
 
-/** A failure is only logged: without the file, the next start asks the masters. */
+/**
+ * Stores the NATS servers for the next start. A failure is only logged: without the file, the next start asks the
+ * masters.
+ */
 function writeServers(path: string, servers: readonly string[], { logger }: Env): void {
   if (readServers(path).join() === servers.join()) return;
   try {

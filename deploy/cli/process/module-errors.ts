@@ -1,4 +1,7 @@
-/** A module of objects may export `onError`, which then gets what the option of `open` gets. */
+/**
+ * A module of objects may export an `onError` handler, which receives the same errors as the option `onError` of
+ * `open`.
+ */
 import type { App } from "../../../nodehost/index.js";
 import { type ErrorHandler, isObjectDefinition } from "../../../nodehost/objects.js";
 
@@ -10,7 +13,7 @@ interface Tracker {
   readonly types: ReadonlySet<string> | undefined;
 }
 
-/** Returns the app with the `onError` among the exports of its module, if there is one. */
+/** Attaches the module's exported `onError` handler to its app, if the module has one. */
 export function withOnError(app: App, exported: object): App {
   const onError: unknown = Reflect.get(exported, "onError");
   if (typeof onError !== "function") return app;
@@ -19,7 +22,10 @@ export function withOnError(app: App, exported: object): App {
   return Object.assign({ [TRACKER]: tracker }, app);
 }
 
-/** Each module gets the errors of its own types, and all get those that name no type. */
+/**
+ * Combines the `onError` handlers of all apps. Each handler gets the errors of its module's object types, and every
+ * handler gets the errors that name no type.
+ */
 export function onErrorOf(apps: readonly App[]): ErrorHandler | undefined {
   const trackers = apps.flatMap((app): Tracker[] => Reflect.get(app, TRACKER) ?? []);
   if (trackers.length === 0) return undefined;

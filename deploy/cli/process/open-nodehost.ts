@@ -17,12 +17,15 @@ import type { ProcessLifecycle } from "./process-lifecycle.js";
 import { listenOption, processEnv } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
 
-/** Fraction of the shutdown timeout for moving leaderships. Leaders that are left then step down. */
+/**
+ * Fraction of the shutdown timeout that is used for leadership transfers. Replicas that still lead after that step
+ * down.
+ */
 const HANDOVER_SHARE = 1 / 3;
 /** Ticks to wait after leaders stepped down, so that others can take over. */
 const HANDOVER_TICKS = 2;
 
-/** Facts of a host that is ready, as `--json` prints them. */
+/** The addresses and ids of a host that is ready, as `--json` prints them. */
 export interface ReadyHost {
   readonly raftAddress: string;
   readonly apiAddress: string;
@@ -61,8 +64,8 @@ export async function openNodeHost({
   const apps = await loadApps(values.apps);
   const addresses = addressesOf(values);
   const late: { host?: NodeHost; readiness?: { readonly why: string } } = {};
-  // Started first and closed last, so that the process reports "alive" while it recovers and "not ready" while it
-  // stops.
+  // The HTTP server is started first and closed last, so that the process reports "alive" while it recovers and "not
+  // ready" while it stops.
   const http = await startHttp(lifecycle, {
     address: listenAddressesOf(values).httpAddress,
     registry,
@@ -128,7 +131,10 @@ function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"
   };
 }
 
-/** Moves leaderships away first, so that clients wait for a round trip and not for an election. */
+/**
+ * Closes a host. It transfers its leaderships first, so that clients wait only for a round trip and not for an
+ * election.
+ */
 export async function closeHost(host: NodeHost, env: Env, limits: { rttMs: number; timeoutMs: number }): Promise<void> {
   const { rttMs, timeoutMs } = limits;
   const { moved, steppedDown } = await host.drain({ timeoutMs });

@@ -1,7 +1,8 @@
 /**
- * Debian and Ubuntu map the name of a machine to 127.0.1.1 in its own /etc/hosts. No other machine can reach a process
- * that binds this name. It cannot bind only the address that the others know either, because the processes and commands
- * of its own machine look up the name too. So it binds all interfaces.
+ * Handles a machine whose own name resolves to a loopback address. Debian and Ubuntu map the name of a machine to
+ * 127.0.1.1 in its /etc/hosts, so no other machine can reach a process that binds this name. The process cannot bind
+ * only the external address either, because processes and commands on the same machine look up the name too. So it
+ * binds all interfaces.
  *
  * Invariant: a port is opened to other machines automatically only if it requires a certificate.
  */
@@ -23,7 +24,10 @@ export const resolveName: Resolve = (name) =>
 
 type Named = Pick<NodeHostConfig, "host" | "listenHost">;
 
-/** The loopback address to which the ports would be bound, although `host` does not say so; otherwise undefined. */
+/**
+ * If `host` does not look like a loopback address but resolves to one, returns that address. Returns undefined
+ * otherwise, or if `listenHost` is set.
+ */
 export async function hiddenLoopback({ host, listenHost }: Named, resolve = resolveName): Promise<string | undefined> {
   if (listenHost !== undefined || isLoopback(host)) return undefined;
   const address = await resolve(host);
@@ -37,8 +41,8 @@ export function loopbackText(host: string, address: string): string {
 }
 
 /**
- * The settings with which other machines of the deployment reach this process. Logs if its name resolves to a loopback
- * address.
+ * Returns the settings, with `listenHost` changed if that is needed and safe for other machines to reach this process.
+ * Logs if its name resolves to a loopback address.
  */
 export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
   values: Values,
@@ -49,7 +53,7 @@ export async function withReachablePorts<Values extends MasterConfig | NodeHostC
   const address = await hiddenLoopback(values, resolve);
   if (address === undefined) return await withIpv4Fallback(values);
   const addresses = await Promise.all(peersOf(values).map(resolve));
-  // A name without an address is taken for another machine: the name service may come late at boot.
+  // A name that does not resolve counts as another machine, because DNS may not be available yet during boot.
   const remote = addresses.filter((one) => one === undefined || !isLoopback(one));
   if (remote.length === 0 || tlsCert === undefined) {
     logger[remote.length === 0 ? "warn" : "error"]({}, loopbackText(host, address));

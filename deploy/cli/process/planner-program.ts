@@ -35,7 +35,8 @@ function serve(path: string): void {
 
 if (isMainThread) {
   const [path = "", masterPid] = process.argv.slice(2);
-  // A signal to the master's whole process group is not a failure of the module: the master ends this process.
+  // Ignore signals to the master's whole process group, so that they do not count as failures of the module. The master
+  // stops this process itself.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
   new Worker(new URL(import.meta.url), { workerData: Number(masterPid) }).unref();
   serve(path);

@@ -11,7 +11,7 @@ import { EXIT, failureText, fatalText } from "../common/failure.js";
 
 const STDERR = 2;
 const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
-/** Timers of the environment do not keep the process alive, so this one does. */
+/** Interval of a dummy timer that keeps the process alive, which the timers of `Env` do not. */
 const KEEP_ALIVE_MS = 2 ** 30;
 const EXIT_AFTER_FAILURE_MS = 1_000;
 
@@ -63,7 +63,7 @@ export class ProcessLifecycle {
   /** Reports an error after which the process cannot continue, and ends it. */
   readonly fatal = (error: unknown): void => {
     writeSync(STDERR, fatalText(error, this.#json));
-    // `exit` would wait for a thread that never returns, see FatalStorageError.stuck.
+    // Use a signal, because `exit` would wait for a thread that never returns; see FatalStorageError.stuck.
     if (error instanceof FatalStorageError && error.stuck) {
       process.kill(process.pid, "SIGKILL");
       // Reached only if the process has pid 1 in a container, which ignores its own SIGKILL.
@@ -97,7 +97,8 @@ export class ProcessLifecycle {
   }
 
   #listen(): Promise<void> {
-    // A signal to the whole process group may arrive after the parent has closed the channel. It is still the first one.
+    // Count signals separately from the stop. A signal to the whole process group may arrive after the parent has
+    // closed the IPC channel, and must still count as the first signal.
     let hadSignal = false;
     const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
       if (hadSignal) process.exit(128 + SIGNAL_NUMBERS[signal]);

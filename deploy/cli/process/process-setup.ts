@@ -38,7 +38,7 @@ function isLocal(address: string): boolean {
   return isLoopback(parseHostPort(address)?.host ?? address);
 }
 
-/** See `connectNats`. */
+/** Connects to the NATS servers of these settings; see `connectNats`. */
 export function busOf(
   settings: MasterConfig | NodeHostConfig,
   env: Env,

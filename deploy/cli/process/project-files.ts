@@ -1,4 +1,4 @@
-/** Tells the files of an application's project from those of Drumline, and finds the files with its settings. */
+/** Distinguishes an application's files from Drumline's, and finds project files such as package.json. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -14,7 +14,7 @@ export function isOwnFile(path: string): boolean {
   return OWN.some((folder) => path.startsWith(folder));
 }
 
-/** Decides by the file extension. */
+/** True if the file has a TypeScript extension. */
 export function isTypeScript(path: string): boolean {
   return /\.([cm]?ts|tsx)$/.test(path);
 }

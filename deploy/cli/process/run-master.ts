@@ -56,7 +56,8 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
       new Access({ tls: mutualTls }),
       { spareAddress },
     );
-  // Checked before anything is created, so that an empty directory that must not become a master stays empty.
+  // `identify` runs before anything is created, and throws if this directory must not become a master. So such a
+  // directory stays empty.
   const identity = await readIdentity(createRealFiles(), values.data);
   const isSpare = identity === undefined && spares.includes(raftAddress);
   const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
@@ -74,7 +75,7 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   return await lifecycle.run(values.shutdownTimeout, async () => void (await openMaster(context)));
 }
 
-/** A spare master waits until the leading one has added it in the place of a lost one. */
+/** Makes a spare master wait until the leading master has added it to replace a lost master. */
 async function untilNeeded(
   output: Output,
   raftAddress: string,
@@ -95,10 +96,16 @@ export interface MasterContext {
   /** The masters listed in the configuration. */
   readonly members: readonly MasterMember[];
   readonly raftAddress: string;
-  /** Gets the replicas that have data in the directory. An empty directory stays empty until it resolves. */
+  /**
+   * Asks the running masters for the state of shard 0. `present` has the replicas with data in the directory. An empty
+   * directory stays empty until the promise resolves.
+   */
   readonly known: (present: readonly number[]) => Promise<KnownMasters | undefined>;
   readonly assumeNew: boolean;
-  /** For masters that begin alone or are added later: the members of a new shard 0, and why this one still waits. */
+  /**
+   * Set for masters that start alone or are added later. `initial` has the members of a new shard 0, and `whyStarting`
+   * says why this master is still waiting.
+   */
   readonly joining?: { readonly initial: readonly MasterMember[]; readonly whyStarting: () => string };
   readonly move?: MasterOptions["move"];
 }
@@ -113,11 +120,11 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};
   const scrapes: Scrapes = {};
   const bus = busOf(values, env, `master-${raftAddress}`);
-  // Its connection would keep the process alive after a failed start.
+  // Close the bus in any case, because its connection would keep the process alive after a failed start.
   lifecycle.defer(() => bus.close());
   const { mutualTls, tokenFile }: Partial<Security> = securityOf(values) ?? {};
-  // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready"
-  // while it stops.
+  // The HTTP server is started before and closed after the master, so that the process reports "alive" while it
+  // recovers and "not ready" while it stops.
   const http: string = await startHttp(lifecycle, {
     address: listen.httpAddress,
     registry,
@@ -181,7 +188,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   return master;
 }
 
-/** Empty if the master can receive messages from NATS. */
+/** Returns why the master cannot receive messages from NATS, or "" if it can. */
 function whyNotReceiving({ connected, lostSubscription }: BusStatus): string {
   if (lostSubscription !== undefined)
     return `not receiving messages: NATS refuses the subscription to ${lostSubscription}`;
@@ -200,7 +207,10 @@ function tellReady(output: Output, master: Master, bound: Record<`${"raft" | "ap
   output.line(`master ${replicaId} of deployment ${deploymentId} ready: ${listens.filter(Boolean).join(", ")}`);
 }
 
-/** A missing module is only a warning, because the deployment needs this master for its quorum and for repairs. */
+/**
+ * Starts polling the operator's planner module. A missing module is only a warning, because the deployment needs this
+ * master for its quorum and for repairs.
+ */
 function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string | undefined): void {
   if (path !== undefined && !existsSync(path)) {
     master.options.env.logger.warn({ planner: path }, "the planner module does not exist: copy it to this master");
@@ -210,8 +220,8 @@ function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string 
 }
 
 /**
- * Masters do not know each other's HTTP ports. All are assumed to have the same distance from the Raft port as this
- * one's.
+ * Returns the dashboard URLs of all masters. Masters do not know each other's HTTP ports, so all are assumed to have
+ * the same offset from the Raft port as on this master.
  */
 function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddress: string): MasterPage[] {
   const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1));
@@ -232,7 +242,10 @@ function schedulesOf(values: MasterConfig): ScheduleOptions {
   };
 }
 
-/** The API port of a master is its Raft port + 1. The replica id of an initial master is its position in the list. */
+/**
+ * Returns the initial masters from the setting `masters`. The API port of a master is its Raft port + 1. The replica id
+ * of an initial master is its position in the list.
+ */
 export function masterMembers(values: MasterConfig): MasterMember[] {
   if (values.masters === undefined) {
     throw new OpError("DL_ERR_INVALID_CONFIG", "masters is missing; `drumline init` writes it");
@@ -242,7 +255,10 @@ export function masterMembers(values: MasterConfig): MasterMember[] {
   });
 }
 
-/** The list may use another name for this machine than --host. Then the port identifies this master. */
+/**
+ * Returns this master's Raft address as the setting `masters` has it. That list may use another name for this machine
+ * than --host. Then the port identifies this master.
+ */
 function ownAddress(values: MasterConfig, members: readonly MasterMember[]): string {
   const { raftAddress } = addressesOf(values);
   if (values.spareMasters?.includes(raftAddress)) return raftAddress;

@@ -33,7 +33,7 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
   });
 }
 
-/** The number of hosts to run. Rejects with DL_ERR_INVALID_CONFIG. */
+/** Returns the number of hosts to run on this machine. Rejects with DL_ERR_INVALID_CONFIG. */
 export async function countInstances(values: NodeHostConfig): Promise<number> {
   const count = await countOf(values);
   const { ports = 0 } = values;
@@ -45,8 +45,8 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
 }
 
 /**
- * "auto" runs all hosts that have data, so that no replica is missing after a move to a machine with fewer cores. A
- * number must include them.
+ * Resolves the setting `instances`. "auto" includes all hosts that have data, so that no replica is missing after a
+ * move to a machine with fewer cores. An explicit number is rejected if it is too low to include them.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
   if (instances === "auto") return await lastInstance(data, instancesForMachine(), readHostId);

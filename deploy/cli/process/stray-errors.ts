@@ -18,7 +18,10 @@ export function isOwnFrame(frame: string): boolean {
   return OWN.some((place) => frame.includes(place));
 }
 
-/** Returns the function that removes the handler. */
+/**
+ * Installs a handler for uncaught errors, which logs the application's errors instead of crashing. Returns a function
+ * that removes the handler.
+ */
 export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">, tracker?: ErrorHandler): () => void {
   const { logger, metrics } = env;
   const track = tracker && guardedHandler(tracker, env);
@@ -50,9 +53,9 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
 }
 
 /**
- * Decides by the stack trace. An exception is safe to survive only if it has interrupted no Drumline function, so the
- * application's code must be at the bottom of the stack. A rejection interrupts nothing, and counts as the
- * application's unless only Drumline appears.
+ * True if an uncaught error is the application's, judging by its stack trace. An exception is safe to survive only if
+ * it has interrupted no Drumline function, so the application's code must be at the bottom of the stack. A rejection
+ * interrupts nothing, and counts as the application's unless all its frames are Drumline's.
  */
 export function isOfApplication(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));

@@ -1,9 +1,9 @@
 /**
  * Loads a module that is written in TypeScript, on every version of Node. esbuild bundles the project's own files in
- * memory, by the project's tsconfig.json. It checks no types, writes no file, and ends before the module runs.
+ * memory, by the project's tsconfig.json. It checks no types, writes no file, and exits before the module runs.
  *
- * Invariant: installed packages and Drumline are not bundled. Node loads them from their places, so that they find
- * their own files and native code, and exist once in the process.
+ * Invariant: installed packages and Drumline are not bundled. Node loads them from where they are installed, so that
+ * they find their own files and native code, and exist once in the process.
  */
 import { channel } from "node:diagnostics_channel";
 import { existsSync, readFileSync, realpathSync } from "node:fs";
@@ -24,18 +24,18 @@ import {
 import { inlineNames } from "./inline-names.js";
 import { isOwnFile, isTypeScript, nearestFile, SOURCE_CHANNEL } from "./project-files.js";
 
-/** Namespace of the modules that stand for a package which is loaded by `require`. */
+/** The esbuild namespace of the virtual modules that load an installed package with `require`. */
 const REQUIRED = "required";
 /**
- * Namespace of the modules through which other files than the entry import such a package. Their default export is
- * `exports.default` if a compiler has written one, and otherwise `module.exports`.
+ * The esbuild namespace of the virtual modules through which files other than the entry import a CommonJS package.
+ * Their default export is `exports.default` if a compiler has written one, and otherwise `module.exports`.
  */
 const IMPORTED = "imported";
 /** Name of the module in memory that imports the entry. */
 const FRONT = "drumline-front.mjs";
 const ERRORS_MAX = 10;
 
-/** Node has it from 22.15 on. */
+/** The type of `Module.registerHooks`, which Node has from 22.15 on. */
 type RegisterHooks = (hooks: ReturnType<typeof hooksOf>) => { deregister(): void };
 
 /** Code that gives the files of a bundle the variables of Node's modules, such as `require`. */
@@ -55,10 +55,13 @@ function __drumlineModuleOf(filename, path) {
 }`;
 }
 
-/** Resolves to the exports. An error of the compiler has the file, line and column in its message. */
+/**
+ * Bundles and imports a TypeScript module, and resolves to its exports. An error of the compiler has the file, line and
+ * column in its message.
+ */
 export async function importTypeScript(path: string): Promise<object> {
   const entry = realpathSync(path);
-  // The bundle takes the place of its entry, so that Node resolves computed imports from there.
+  // The bundle gets the URL of its entry file, so that Node resolves computed imports from there.
   const url = `${pathToFileURL(entry).href}?bundle`;
   const source = await bundle(entry);
   // Stack traces then name the lines of the sources.
@@ -95,7 +98,8 @@ async function bundle(entry: string): Promise<string> {
   const folder = dirname(entry);
   try {
     const { outputFiles } = await build({
-      // An ES module has a fixed list of exports, which would lack the names that `export *` takes from a package.
+      // Export the entry as a namespace object. An ES module has a fixed list of exports, which would lack the names
+      // that `export *` takes from a package.
       stdin: { contents: `export * as exported from ${JSON.stringify(entry)};`, resolveDir: folder, sourcefile: FRONT },
       absWorkingDir: folder,
       outfile: "bundle.js",
@@ -141,7 +145,10 @@ async function bundle(entry: string): Promise<string> {
   }
 }
 
-/** Only a compiler that knows the types can emit decorator metadata. */
+/**
+ * Warns if the project relies on `emitDecoratorMetadata`. esbuild ignores that option, because only a compiler that
+ * knows the types can emit the metadata.
+ */
 function warnOfMetadata(folder: string, code: string): void {
   const settings = nearestFile(folder, "tsconfig.json");
   if (settings === undefined || !code.includes("__decorateClass(")) return;
@@ -174,7 +181,10 @@ function projectPlugin(entry: string): Plugin {
   };
 }
 
-/** Undefined leaves the import to esbuild, which bundles the file or reports that it is missing. */
+/**
+ * Resolves one import, and decides whether it is bundled or loaded by Node. Returning undefined leaves the import to
+ * esbuild, which bundles the file or reports that it is missing.
+ */
 async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string): Promise<OnResolveResult | undefined> {
   const { path: name, importer, resolveDir, kind, pluginData } = args;
   if (pluginData === builder) return undefined;
@@ -184,7 +194,7 @@ async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string):
   // esbuild applies tsconfig.json only to the files that it has found itself.
   if (isTypeScript(path)) return wanted === name ? undefined : { path };
   if (!isLoadedByNode(path, name, importer)) {
-    // A compiled file beside its source may be out of date.
+    // Prefer the TypeScript source, because a compiled file beside it may be out of date.
     const source = path.replace(/js$/, "ts");
     return { path: isTypeScript(importer) && existsSync(source) ? source : path };
   }
@@ -207,7 +217,10 @@ function isEsModule(path: string): boolean {
   return manifest !== undefined && /"type"\s*:\s*"module"/.test(readFileSync(manifest, "utf8"));
 }
 
-/** Gives a file that asks for its own location its original path in the project. */
+/**
+ * Loads a source file for the bundler. If the file uses `import.meta`, `__dirname` or the like, prepends variables that
+ * refer to its original path.
+ */
 async function load(path: string): Promise<OnLoadResult | undefined> {
   channel(SOURCE_CHANNEL).publish(path);
   if (!/\.[cm]?[jt]sx?$/.test(path)) return undefined;
@@ -219,7 +232,7 @@ async function load(path: string): Promise<OnLoadResult | undefined> {
   if (/require\s*\.\s*resolve/.test(text))
     variables += `var __drumlineRequire = __drumlineModule.createRequire(${JSON.stringify(path)}); `;
   if (await lacksModule(path, text)) variables += `var module = __drumlineModuleOf(...${place}); `;
-  // No line is added, so that the numbers stay right.
+  // Prepend the variables on the first line, so that line numbers stay right.
   return variables === "" ? undefined : { contents: variables + text.replace(/^\ufeff?#!/, "//"), loader: "default" };
 }
 
@@ -233,9 +246,9 @@ async function lacksModule(path: string, text: string): Promise<boolean> {
     loader: path.endsWith("x") ? "tsx" : "ts",
     define: { module: "__drumlineFree" },
     tsconfigRaw: { compilerOptions: { experimentalDecorators: true } },
-    // The bundler reports the error, with its location.
+    // Ignore a syntax error here, because the bundler reports it with its location.
   }).catch(() => ({ code: "" }));
-  // An exported type counts for the bundler, but is not in the code.
+  // An exported type makes the file an ES module for the bundler, but does not appear in the transformed code.
   const hasTypes = /\bexport\s+(type|interface|declare)\b/.test(text) && !code.includes("__drumlineFree.exports");
   const hasExport = hasTypes || /^export /m.test(code);
   return hasExport && code.includes("__drumlineFree") && !code.includes("typeof __drumlineFree");

@@ -124,14 +124,20 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
   if (waits(output, flags)) await answers();
 }
 
-/** The hosts check that too, but only after the masters have carried out the rest of the command. */
+/**
+ * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check that too, but only after the
+ * masters have carried out the rest of the command.
+ */
 async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
   const needed = levelNeeded("the change log", "changeLog");
   throw new OpError("DL_ERR_VERSION", `${needed}; in a new deployment, wait until its hosts have joined`);
 }
 
-/** The shards keep this setting, and not the masters. Resolves to the lines for the plan. */
+/**
+ * Sets the change log size by calling the shards, which store this setting instead of the masters. Resolves to the
+ * lines to print.
+ */
 async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | undefined, dryRun: boolean) {
   if (bound === undefined) return [];
   const { withKeyspace } = await import("../common/objects.js");

@@ -110,7 +110,7 @@ function addCheckVerb(object: Command, run: Run): void {
       try {
         await run(async (call) => (await import("../object/check.js")).checkRelease(call, module, flags))();
       } finally {
-        // A connection or timer of the module would keep the process alive.
+        // Exit explicitly, because a connection or timer of the checked module would keep the process alive.
         setImmediate(() => process.stdout.write("", () => process.exit())).unref();
       }
     });

@@ -1,9 +1,9 @@
 /**
  * Finds options that a command would accept and then ignore, before the command runs.
  *
- * Invariant: no option is ignored silently. A command is refused if it would do something else than its options say. If
- * its result is still right, it runs and prints a warning. Commands that run a process are never refused here, because
- * a process that has started once must start again after an upgrade.
+ * Invariant: no option is ignored silently. A command is refused if it would do something other than its options say.
+ * If its result is still right, it runs and prints a warning. Commands that run a process are never refused here,
+ * because a process that has started once must start again after an upgrade.
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";
@@ -21,12 +21,12 @@ type Rule = (given: Given) => Finding | undefined;
 const refusal = (text: string): Finding => ({ text, refuses: true });
 const warning = (text: string): Finding => ({ text, refuses: false });
 
-/** The protocol reads 0 as "not given". */
+/** A rule against the value 0, which the protocol would read as "not given". */
 function notZero(name: string, advice: string, finding = refusal): Rule {
   return (given) => (/^\s*0+\s*$/.test(last(given, name) ?? "") ? finding(`--${name} is 0, ${advice}`) : undefined);
 }
 
-/** An empty string usually comes from an unset shell variable. */
+/** A rule against an empty value, which usually comes from an unset shell variable. */
 function notEmpty(name: string, advice: string, finding = refusal): Rule {
   return (given) => (last(given, name)?.trim() === "" ? finding(`--${name} is empty, ${advice}`) : undefined);
 }
@@ -135,7 +135,10 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
 /** Commands that run a process, or show its settings. */
 const PROCESSES: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "broker", "config print"]);
 
-/** Options that choose what a command acts on. Whoever gives one twice means both, and would get only the last. */
+/**
+ * Options that choose what a command acts on. A user who gives such an option twice means both values, but would get
+ * only the last.
+ */
 const SELECTORS: ReadonlySet<string> = new Set([
   ...["machine", "host", "shard", "replica", "type", "all-named", "all-of-app", "all-placed"],
   ...["as", "keyspace", "download"],
@@ -184,7 +187,10 @@ function findingsOf(command: Command, givenTo: (command: Command) => Given): Fin
   ];
 }
 
-/** Values are not quoted, because they may be passwords. */
+/**
+ * Finds options that are given several times with different values. The messages do not quote the values, because they
+ * may be passwords.
+ */
 function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[] {
   const single = command.options.filter((option) => !option.variadic && option.parseArg === undefined);
   return single.flatMap((option) => {
@@ -197,7 +203,10 @@ function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[]
   });
 }
 
-/** `master` parses the settings of a process at any position, also after a verb such as `status`. */
+/**
+ * Finds settings of a master process that are given to a subcommand such as `master status`, where they have no effect.
+ * The command `master` parses these settings at any position.
+ */
 function settingsBesideVerb(path: string, settings: Given, given: Given): Finding[] {
   const isRecovery = path === "master recover";
   if (isRecovery && !given.has("confirm")) return [];

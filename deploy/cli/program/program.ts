@@ -100,7 +100,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     .showSuggestionAfterError(true)
     .configureHelp({ showGlobalOptions: true })
     .exitOverride()
-    // failure.ts writes all errors, in one format.
+    // Suppress Commander's error output, because failure.ts writes all errors in one format.
     .configureOutput({ writeErr: () => {} });
   const run = (action: Action) => async () => done((await perform(program, action)) ?? EXIT.ok);
   addServeVerbs(program, run, addSettings);
@@ -122,8 +122,8 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
 }
 
 /**
- * The program takes --tls-dir at any position, also from a command that has such an option itself. Other commands read
- * their credentials from the variables.
+ * Passes the global --tls-dir on. The root command consumes this flag at any position, so the value is copied to a
+ * subcommand that defines the option itself. Other commands get it through DRUMLINE_TLS_DIR.
  */
 function passTlsDir(program: Command, command: Command): void {
   const { tlsDir } = program.opts<GlobalFlags>();
@@ -160,7 +160,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
       if (admin !== undefined) return admin;
       const addresses = masterAddresses(flags.master, configPath, (text) => output.note(text));
       admin = new MasterClient(addresses, call.access, { timeoutMs });
-      // Programs read JSON, and need the ids.
+      // With --json, keep the host ids, because programs need them.
       if (!output.json) useNames(output, admin);
       return admin;
     },

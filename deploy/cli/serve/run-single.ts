@@ -1,4 +1,7 @@
-/** `drumline serve` on one machine: what `open` runs, as a process of its own with signals, a log and ports. */
+/**
+ * `drumline serve` on one machine: runs the same single-process deployment as `open`, and adds signal handling, a log
+ * and ports.
+ */
 import { isObjectApp } from "../../../nodehost/objects.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
@@ -69,7 +72,7 @@ export async function runSingle(serving: Serving): Promise<never> {
         return startApps(apps, lifecycle, { host, logger, metrics: promRegistry });
       },
     });
-    // A signal may come while it starts.
+    // Register the shutdown step before awaiting the start, because a signal may arrive during it.
     lifecycle.defer(async () => await (await starting.catch(() => undefined))?.close());
     const single = await starting;
     if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(single.env, calls.onError));
@@ -79,7 +82,8 @@ export async function runSingle(serving: Serving): Promise<never> {
 }
 
 /**
- * A cluster machine that is started without its settings would also found a new deployment, and accept clients' writes.
+ * Returns the warning that a new deployment is being created. It is needed because a cluster machine that is started
+ * without its settings would also create a new deployment, and accept clients' writes.
  */
 function foundingText({ data, host }: Serving["config"]["values"]): string {
   const what = `FOUNDING A NEW DEPLOYMENT of one process on ${host}, because ${data} is empty and no setting names masters`;

@@ -1,17 +1,22 @@
 /**
- * Tells cheaply which times a base covers. Its name is not enough, because names always rise, and the archiver's clock may
- * have been set back. These times are not checked against checksums, so they never decide what an export contains.
+ * Estimates cheaply which times a base covers. A base is a directory of an archive, with a listing of all objects and
+ * the changes after it (format.ts). The time in its name is not enough, because names always increase, even if the
+ * archiver's clock was set back. These times are not checked against checksums, so they never decide what an export
+ * contains.
  */
 import { closeSync, fstatSync, openSync, readdirSync, readSync } from "node:fs";
 import { join } from "node:path";
 import { FILE_NAME, timeOfBase } from "./format.js";
 import { unlessMissing } from "./reader.js";
 
-/** Enough for the end of the last checkpoint, and the line that ends the file. */
+/** Bytes to read from the end of a file: enough for the end of the last checkpoint, and the line that ends the file. */
 const TAIL_BYTES = 160;
 const LAST_MARK_TIME = /"to":"([^"]+)"},"crc":"\w{8}"}\n(?:{"end".*\n)?$/;
 
-/** Yields the time in the name of the base, and then the time of each file that ends with a mark: about one per minute. */
+/**
+ * Yields sample times of one base directory: the time in its name, and then the time of each file that ends with a
+ * mark. That is about one time per minute.
+ */
 export function* sampleTimes(directory: string, base: string): Generator<number> {
   yield timeOfBase(base);
   const names = unlessMissing(() => readdirSync(join(directory, base))) ?? [];
@@ -23,8 +28,9 @@ export function* sampleTimes(directory: string, base: string): Generator<number>
 }
 
 /**
- * True if no time within `keepMs` needs the first of these bases. A base serves the times until the next base begins.
- * Times in the future come from a wrong clock, and are ignored, because they would keep every later base as well.
+ * True if the first of these base directories may be deleted, because it is not needed to recover any time within the
+ * last `keepMs`. A base covers the time until the next base begins. Times in the future come from a wrong clock, and
+ * are ignored, because they would keep every later base as well.
  */
 export function isFirstExpired(directory: string, bases: readonly string[], nowMs: number, keepMs: number): boolean {
   const [first = "", ...later] = bases;

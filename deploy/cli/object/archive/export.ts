@@ -19,7 +19,10 @@ export interface Selection {
 
 type Note = (text: string) => void;
 
-/** Reads all that the export needs, so that a damaged archive exports nothing. */
+/**
+ * Chooses the mark to export, and replays the archive's changes up to it into a `Fold`. All input is read before any
+ * output is written, so that a damaged archive exports nothing.
+ */
 export function foldArchive(
   archive: ArchiveReader,
   selection: Selection,
@@ -71,7 +74,7 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
     throw invalid(`--from is "${archive.directory}", but ${flag} needs an archive, as object changes --to writes it`);
   }
   if (word !== "now") note(`${flag} is read as ${timeText(timeMs)}`);
-  // The clock of the archiver may be ahead of this one.
+  // For "now", take the last mark whatever its time, because the archiver's clock may be ahead of this machine's.
   const found = word === "now" ? findLastMark(archive) : findMark(archive, timeMs);
   if (found === undefined) {
     for (const { mark } of archive.checkpoints(oldest)) {

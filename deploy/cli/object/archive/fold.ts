@@ -1,6 +1,7 @@
 /**
- * Folds changes into the lines of an export. Neither the keyspace nor one collection needs to fit into memory: a change
- * is cut into entries, and sorting brings those of an object together, with the latest entry of each row first.
+ * Combines the changes in an archive into the lines of an export. Neither the keyspace nor one collection needs to fit
+ * into memory: each change is split into entries, and an external sort brings the entries of an object together, with
+ * the latest entry of each row first.
  *
  * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains. The
  * age decreases with each change, so later changes sort first. Values stay in their JSON form, with their tags.
@@ -12,9 +13,12 @@ import { PAGE } from "../../../../shared/objects/operations.js";
 import { encodeNumber, type RowKey } from "../../../../shared/objects/order.js";
 import type { LineSorter } from "./sorter.js";
 
-/** In the order in which an object needs them. */
+/** The kinds of entries. Their values sort in the order in which `FoldedObject` must receive them. */
 const KIND = { history: "0", head: "1", timer: "2", row: "3" } as const;
-/** All ages have the same number of digits, so that they sort as text. */
+/**
+ * The age of the first change; each later change has a lower age. All ages have the same number of base-36 digits, so
+ * that they sort as text.
+ */
 const FIRST_AGE = 36 ** 9 - 1;
 
 export interface ObjectName {
@@ -22,7 +26,10 @@ export interface ObjectName {
   readonly key: string;
 }
 
-/** The position of a change in time, for `--changed-after`. */
+/**
+ * Where a change lies, for `--changed-after`: whether it is after that time, and whether it is in the archive's last
+ * base directory.
+ */
 export interface Period {
   readonly isLater: boolean;
   readonly isInLastBase: boolean;
@@ -30,7 +37,7 @@ export interface Period {
 
 export interface FoldListener {
   onExported(): void;
-  /** The object has changed later, and did not exist at the mark. */
+  /** Called for an object that has changed after `--changed-after`, but did not exist at the exported mark. */
   onAbsent(object: ObjectName): void;
 }
 
@@ -45,7 +52,7 @@ export class Fold {
     this.#sorter = sorter;
   }
 
-  /** Takes the changes up to the exported mark, in order. */
+  /** Adds one change. Call it for all changes up to the exported mark, in order. */
   addChange(change: RecordChange): void {
     const add = this.#entriesOf(change);
     if (change.removed) {
@@ -69,8 +76,10 @@ export class Fold {
   }
 
   /**
-   * Takes the changes from the base of `--changed-after` to the last mark, in order. A listing repeats objects that have
-   * not changed, so revisions decide. Those can repeat after a restore, so the state is compared too.
+   * Adds one change to the history that decides which objects have changed after `--changed-after`. Call it in order,
+   * from the base directory that contains that time up to the last mark. Each base begins with a listing that repeats
+   * unchanged objects, so revisions are compared. Revisions can repeat after a restore, so a checksum of the state is
+   * compared too.
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: Period): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
@@ -102,23 +111,26 @@ export class Fold {
 /** The rows of one collection, or the timers. */
 interface Part {
   readonly last: number;
-  /** The age at which it was last cleared. Older entries do not count. */
+  /** The `age` of the latest change that cleared the collection. Older entries are ignored. */
   cleared?: string;
   readonly items: string[];
   /** Number of items that were written in lines of their own. */
   separate: number;
 }
 
-/** Gets the entries of one object in their sorted order, so it goes back in time within each kind and item. */
+/**
+ * Builds the export lines of one object from its sorted entries. Within each kind and item, the newest entry arrives
+ * first.
+ */
 class FoldedObject {
   readonly name: string;
   #isWanted: boolean;
-  /** The object's stamp at the last mark, or "" if it did not exist then. */
+  /** The object's revision and state checksum at the archive's last mark, or "" if it did not exist then. */
   #lastStamp: string | undefined;
   #hasEarlierStamp = false;
-  /** Undefined if the object does not exist at the mark. */
+  /** The object's version and JSON fields at the exported mark. Undefined if it does not exist at that mark. */
   #own: { readonly version: number; readonly fields: string } | undefined;
-  /** The age of its last removal or reset. Older entries do not count. */
+  /** The `age` of the latest change that removed or reset the object. Older entries are ignored. */
   #reset: string | undefined;
   readonly #timers: Part = { last: 0, items: [], separate: 0 };
   readonly #collections = new Map<string, Part>();
@@ -130,7 +142,10 @@ class FoldedObject {
     this.#isWanted = !onlyIfChanged;
   }
 
-  /** Returns the lines that come before the line of the object. */
+  /**
+   * Adds the next entry. If too many rows or timers are buffered, returns them as separate lines, which precede the
+   * object's main line.
+   */
   add([kind, collection = "", item, age = "", value = "", extra = ""]: readonly string[]): string[] {
     if (kind === KIND.history) this.#addHistory(value, JSON.parse(extra));
     else if (!this.#isChosen() || age > (this.#reset ?? age)) return [];
@@ -170,14 +185,18 @@ class FoldedObject {
     return [...before, this.#line(fields.filter(Boolean).join())];
   }
 
-  /** An object that exists at the last mark, and has no entry before the time, was created later. */
+  /**
+   * True if the object belongs in the export. With `--changed-after`, that includes an object that was created later:
+   * it exists at the last mark, and has no entry before that time.
+   */
   #isChosen(): boolean {
     return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));
   }
 
   #addHistory(stamp: string, [isLater, isInLastBase, endsTimer]: readonly boolean[]): void {
     if (this.#hasEarlierStamp) return;
-    // An object that was removed between two bases has no removal in either.
+    // An object that is missing from the last base directory no longer exists. If it was removed between two bases,
+    // neither base records the removal.
     this.#lastStamp ??= isInLastBase ? stamp : "";
     this.#isWanted ||= stamp !== this.#lastStamp || Boolean(isLater && endsTimer);
     this.#hasEarlierStamp = !isLater;
@@ -218,18 +237,18 @@ class FoldedObject {
   }
 }
 
-/** The fields that every change has in full, without braces. */
+/** Returns the JSON of the fields that every change carries in full, without the enclosing braces. */
 function ownFields({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }: Present): string {
   return jsonOf({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }).slice(1, -1);
 }
 
-/** Sorts as the key does in its collection, and has no tab or line feed. */
+/** Encodes a row key as a string that sorts as the key does in its collection, and has no tab or line feed. */
 function sortable(key: RowKey): string {
   if (typeof key === "number") return `n${Buffer.from(encodeNumber(key), "latin1").toString("hex")}`;
   return `s${key.replace(/[^!-\uffff]/g, (low) => ` ${low.charCodeAt(0).toString(36)}`)}`;
 }
 
-/** The inverse of JSON.parse. JSON.stringify alone would write -0 as 0. */
+/** Like JSON.stringify, but preserves -0, which JSON.stringify would write as 0. */
 function jsonOf(value: unknown): string {
   if (!hasMinusZero(value)) return JSON.stringify(value);
   if (typeof value === "number") return "-0";

@@ -1,9 +1,9 @@
 /**
- * The names and lines of an archive (docs/reference/archive.md). A base is a directory of numbered files, which together
- * hold one run of the feed from its first listing on.
+ * The file names and line formats of an archive (docs/reference/archive.md). An archive consists of bases. A base is a
+ * directory of numbered files, which hold a listing of all objects and then the changes that followed it.
  *
- * Every line that is not a change is sealed: it ends with the CRC-32 of its file up to that place. A change counts only
- * once a sealed line follows it.
+ * Every line that is not a change is sealed: it ends with the CRC-32 of its file up to that position. A change counts
+ * only once a sealed line follows it.
  */
 import { crc32 } from "node:zlib";
 import { valueToJson } from "../../../../nodehost/objects.js";
@@ -13,7 +13,10 @@ import { isoOf } from "./time.js";
 export const FORMAT = 1;
 /** Suffix of the one file that is still being written. */
 export const OPEN = ".open";
-/** Holds the last durable mark. Only this file can tell that the newest files of an archive are missing. */
+/**
+ * Name of the file that holds the last durable mark. Only this file can tell that the newest files of an archive are
+ * missing.
+ */
 export const LAST_MARK = "last-mark.json";
 export const BASE_NAME = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
 export const FILE_NAME = /^(\d{6})\.jsonl(?:\.open)?$/;
@@ -36,9 +39,12 @@ export interface Header {
   readonly keyspace: string;
   readonly base: string;
   readonly file: number;
-  /** The last mark before this base, so that a reader notices if the earlier base has lost its end. */
+  /**
+   * The last mark before this base directory began, so that a reader notices if the end of the previous base is
+   * missing.
+   */
   readonly previous?: Mark | undefined;
-  /** Why the earlier base could not be continued. */
+  /** Why the previous base directory could not be continued, if the archive has a gap before this base. */
   readonly gap?: string | undefined;
 }
 
@@ -73,13 +79,18 @@ export function checkpointOf({ cursor, mark }: RecordBatch): Checkpoint {
   return { cursor, ...(mark && { mark: { from: isoOf(mark.fromMs), to: isoOf(mark.toMs) } }) };
 }
 
-/** `checksum` covers the file before the line. */
+/**
+ * Formats a line that ends with the CRC-32 of the file so far. `checksum` is the CRC-32 of the file before this line.
+ */
 export function sealedLine(content: Sealed, checksum: number): string {
   const start = JSON.stringify(content).slice(0, -1);
   return start + sealOf(crc32(start, checksum));
 }
 
-/** Undefined if the line, or the file before it, is not as it was written. */
+/**
+ * Verifies the checksum at the end of a line, and parses the line. Returns undefined if the line, or the file before
+ * it, has changed since it was written.
+ */
 export function unseal(line: Buffer, checksum: number): Sealed | undefined {
   const start = line.subarray(0, -SEAL_BYTES);
   if (start.length === 0 || line.toString("latin1", start.length) !== sealOf(crc32(start, checksum))) return undefined;

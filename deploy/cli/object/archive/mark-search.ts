@@ -1,6 +1,7 @@
 /**
- * Finds the mark of an archive for a time. The archiver's clock may have been corrected in either direction, so the marks
- * form runs of rising times. Each run has one candidate: its last mark that is not after the time.
+ * Finds the mark of an archive for a time. The archiver's clock may have been corrected in either direction, so the
+ * marks form several sequences of increasing times. Each sequence has one candidate: its last mark that is not after
+ * the wanted time.
  */
 import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
 import { sampleTimes } from "./base-times.js";
@@ -8,7 +9,10 @@ import { type ArchiveReader, isDamage, isMarked, type Marked } from "./reader.js
 
 /** A running archiver writes marks more often than this. */
 export const STALE_MS = 10_000;
-/** Around a step of the clock, marks can lie outside the sampled times by the age of a file. This leaves a margin. */
+/**
+ * Margin around the sampled times of a base directory (base-times.ts). If the clock has jumped, marks can lie outside
+ * these times by up to the age of a file.
+ */
 const SAMPLE_ERROR_MS = 120_000;
 
 export interface FoundMark {
@@ -20,18 +24,18 @@ export interface FoundMark {
 interface Candidate {
   readonly position: Marked;
   readonly toMs: number;
-  /** The run is known to have no closer mark. */
+  /** True if it is known that this sequence of increasing times has no closer mark. */
   isFinal: boolean;
 }
 
 interface BaseSearch {
-  /** The last written comes first. */
+  /** The candidate marks, in reverse order of writing. */
   readonly candidates: readonly Candidate[];
   /** Set if damage may hide a closer mark. */
   readonly damage?: OpError;
 }
 
-/** The mark that was written last, whatever its time. Throws if a later mark may have been lost. */
+/** Returns the mark that was written last, whatever its time. Throws if a later mark may have been lost. */
 export function findLastMark(archive: ArchiveReader): FoundMark | undefined {
   for (const base of archive.bases.toReversed()) {
     const { candidates, damage } = searchBase(archive, base, Number.POSITIVE_INFINITY);
@@ -42,8 +46,9 @@ export function findLastMark(archive: ArchiveReader): FoundMark | undefined {
 }
 
 /**
- * If the clock showed the time twice, the later occurrence wins, since the corrected clock is more likely right. The exact
- * time of a mark always selects that mark. Throws if a closer mark may have been lost.
+ * Finds the latest mark that is not after `timeMs`. If the clock showed the time twice, the later occurrence wins,
+ * since the corrected clock is more likely right. The exact time of a mark always selects that mark. Throws if a closer
+ * mark may have been lost.
  */
 export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | undefined {
   const candidates: Candidate[] = [];

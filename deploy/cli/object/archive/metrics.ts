@@ -13,15 +13,15 @@ export interface ArchiverStatus {
 export function renderMetrics({ keyspace, directory, mark }: ArchiverStatus, nowMs: number): string {
   const metrics = new TextMetrics();
   const help = "Age of the archive's latest recovery point (mark); infinite if there is none";
-  // After the clock was set back, a negative age would hide a stuck archiver.
+  // Use the absolute value: after the clock was set back, a negative age would hide a stuck archiver.
   const ageMs = mark === undefined ? Number.POSITIVE_INFINITY : Math.abs(nowMs - Date.parse(mark.from));
   metrics.gauge("drumline_archive_mark_age_seconds", help, { keyspace, directory }).set(ageMs / MS_PER_SECOND);
   return metrics.render();
 }
 
-/** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+/** Starts the archiver's HTTP server. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function serveMetrics(address: string, status: () => ArchiverStatus): Promise<HttpServer> {
-  // This module loads the code of a host, which an archiver does not need otherwise.
+  // Imported late, because that module loads the code of a host, which an archiver does not need otherwise.
   const { startHttpServer } = await import("../../../server/http-server.js");
   return await startHttpServer({
     address,

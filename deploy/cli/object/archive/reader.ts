@@ -1,7 +1,7 @@
 /**
  * Reads and checks an archive, even while it is being written.
  *
- * Invariant: a checkpoint is returned only if its base is intact up to that checkpoint.
+ * Invariant: a checkpoint is returned only if its base directory (format.ts) is intact up to that checkpoint.
  */
 import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -27,7 +27,10 @@ import {
 } from "./format.js";
 import { isoOf } from "./time.js";
 
-/** The place just after a checkpoint. `offset` and `checksum` are those in its file, and `bytes` counts the whole base. */
+/**
+ * The position just after a checkpoint line. `offset` and `checksum` refer to its file, and `bytes` counts from the
+ * start of its base directory.
+ */
 export interface Position extends Checkpoint {
   readonly header: Header;
   readonly offset: number;
@@ -58,7 +61,7 @@ export function unlessMissing<T>(read: () => T): T | undefined {
   }
 }
 
-/** The oldest comes first. */
+/** Returns the names of the base directories of an archive, oldest first. */
 export function basesIn(directory: string): string[] {
   return (unlessMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
 }
@@ -74,12 +77,16 @@ export class ArchiveReader {
     this.directory = directory;
     this.#keyspace = keyspace;
     this.#progress = progress;
-    // This is read first, so that the files have the mark even if the archiver keeps writing.
+    // Read the last mark before listing the files, so that the files contain that mark even if the archiver keeps
+    // writing.
     this.#lastMarkText = unlessMissing(() => readFileSync(join(directory, LAST_MARK), "utf8"));
     this.bases = basesIn(directory);
   }
 
-  /** The last mark that the archiver has recorded. A copy of only the finished files has no such record. */
+  /**
+   * The last mark that the archiver has recorded. Undefined if `LAST_MARK` is missing, as in a copy of only the
+   * finished files.
+   */
   recordedMark(): Mark | undefined {
     if (this.#lastMarkText === undefined) return undefined;
     const [, from, to] = /"from":\s*"([^"]+)",\s*"to":\s*"([^"]+)"/.exec(this.#lastMarkText) ?? [];
@@ -87,7 +94,7 @@ export class ArchiveReader {
     throw damaged(`${join(this.directory, LAST_MARK)} holds no mark: delete this file`);
   }
 
-  /** Like `checkpoints`, and finally throws if the base has lost its end. */
+  /** Like `checkpoints`, but throws after the last checkpoint if the end of the base directory is missing. */
   *allCheckpoints(base: string): Generator<Position> {
     const times = new Set<string | undefined>();
     let earliest = isoOf(timeOfBase(base));
@@ -106,14 +113,18 @@ export class ArchiveReader {
   }
 
   #markAfter(base: string): Mark | undefined {
-    // A writer that resumes has deleted the later bases without a checkpoint.
+    // Skip base directories that no longer exist: a writer that resumes deletes the later bases that have no
+    // checkpoint.
     for (const later of this.bases.filter((name) => name > base && existsSync(join(this.directory, name)))) {
       for (const { header } of this.checkpoints(later)) return header.previous;
     }
     return this.recordedMark();
   }
 
-  /** Passes the changes of a base up to this position to `onChange`, each with the size of the base before it. */
+  /**
+   * Passes the changes of a base directory, up to the position `end`, to `onChange`. `bytes` is the offset of the
+   * change within the base.
+   */
   replay(end: Position, onChange: (line: Buffer, bytes: number) => void): void {
     const { base } = end.header;
     for (const { bytes } of this.checkpoints(base, onChange)) if (bytes === end.bytes) return;
@@ -173,7 +184,10 @@ export class ArchiveReader {
   }
 }
 
-/** A copy may have both forms of a file, and the archiver may finish the file between two attempts. */
+/**
+ * Opens a file under its finished name, or with the suffix `OPEN`. A copy of an archive may have both forms, and the
+ * finished file is preferred. Its name is tried twice, because the archiver may finish the file between two attempts.
+ */
 function openFile(path: string): { file: number; isOpen: boolean } {
   for (const suffix of ["", OPEN, ""]) {
     const file = unlessMissing(() => openSync(path + suffix, "r"));

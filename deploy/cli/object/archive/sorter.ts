@@ -1,10 +1,15 @@
-/** An external merge sort of lines: what exceeds the memory waits in sorted temporary files, the runs. */
+/**
+ * An external merge sort of lines. Lines that exceed the memory limit are written to sorted temporary files, called
+ * runs.
+ */
 import { closeSync, openSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { errorText, OpError } from "../../../../shared/errors.js";
 import { fileLines } from "./file-lines.js";
 
-/** Characters in memory, and the overhead of one line. */
+/**
+ * `MEMORY_CHARS` limits the characters that are buffered in memory. `LINE_CHARS` is the overhead counted for each line.
+ */
 const MEMORY_CHARS = 24 * 1024 * 1024;
 const LINE_CHARS = 200;
 const WRITE_CHARS = 256 * 1024;
@@ -18,7 +23,7 @@ export class LineSorter {
   readonly #memoryChars: number;
   #held: string[] = [];
   #heldChars = 0;
-  /** File descriptors, by the number of merges that their lines have been through. */
+  /** The file descriptors of the runs, indexed by the number of merges that their lines have been through. */
   readonly #runs: number[][] = [];
 
   constructor(directory: string, memoryChars = MEMORY_CHARS) {
@@ -40,7 +45,7 @@ export class LineSorter {
     }
   }
 
-  /** Call it after the last `add`. */
+  /** Returns all lines in order. Call it after the last `add`. */
   sorted(): Iterable<string> {
     return merged([this.#held.sort().values(), ...this.#runs.flat().map(linesOfRun)]);
   }

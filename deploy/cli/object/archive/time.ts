@@ -6,7 +6,10 @@ const TIME =
   /^(?:(\d{4}-\d\d-\d\d)[T ])?(\d\d?:\d\d)(?::(\d\d)(?:[.,](\d+))?)? ?(?:(Z|UTC)|([+-]\d\d)(?::?(\d\d))?)?$/i;
 const FORMS = 'a time such as "2030-01-31 14:05", 2030-01-31T13:05:00Z, 14:05 for today, or now';
 const MINUTE_MS = 60_000;
-/** For rclone and systemd, a capital M means months. After a larger unit, as in 1H30M, it can only mean minutes. */
+/**
+ * Matches an ambiguous duration such as 3M. For rclone and systemd, a capital M means months. After a larger unit, as
+ * in 1H30M, it can only mean minutes.
+ */
 const MONTHS_OR_MINUTES = /^\s*[\d.]+ ?M(?![a-zA-Z])/;
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: MINUTE_MS };
 
@@ -23,7 +26,10 @@ export function timeText(timeMs: number): string {
   return `${isoOf(timeMs)} (${clockAt(timeMs).slice(0, 19).replace("T", " ")} local time)`;
 }
 
-/** A time without a zone is local time. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Parses a time from the command line into milliseconds since 1970. A time without a zone is local time. Throws
+ * DL_ERR_INVALID_ARGUMENT.
+ */
 export function parseTime(flag: string, word: string, nowMs: number): number {
   if (word === "now") return nowMs;
   const [, day, time, seconds = "00", fraction = "", utc, signedHours, minutes = "00"] = TIME.exec(word.trim()) ?? [];
@@ -33,7 +39,8 @@ export function parseTime(flag: string, word: string, nowMs: number): number {
   const date = day ?? clockAt(nowMs, offset).slice(0, 10);
   const clock = `${date}T${time.padStart(5, "0")}:${seconds}.${fraction.padEnd(3, "0").slice(0, 3)}`;
   const timeMs = Date.parse(hours === undefined ? clock : `${clock}${hours}:${minutes}`);
-  // Date moves February 30, and the hour that summer time skips, to another time.
+  // Check by formatting the time again: `Date` silently moves February 30, or an hour that daylight saving skips, to
+  // another time.
   if (!Number.isNaN(timeMs) && clockAt(timeMs, offset) === clock) return timeMs;
   throw invalid(mismatch(flag, word, "a day and a time that exist"));
 }

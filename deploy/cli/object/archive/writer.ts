@@ -1,10 +1,10 @@
 /**
- * Writes the batches of the feed into an archive. Its caller holds the lock of the directory, and drops the writer after
- * any error: a new writer continues at the last checkpoint.
+ * Writes the batches of the change feed into an archive (format.ts). The caller must hold the lock of the directory,
+ * and must discard the writer after any error: a new writer continues at the last checkpoint.
  *
  * Invariants: a finished file never changes, and ends just after a checkpoint. A mark is durable before LAST_MARK names
- * it, and all files of its base exist then. A base with a mark is deleted only when a later base has a mark
- * in a finished file.
+ * it, and all files of its base directory exist at that time. A base with a mark is deleted only when a later base has
+ * a mark in a finished file.
  */
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -30,16 +30,22 @@ import {
 import { type ArchiveReader, basesIn, isDamage, type Position, unlessMissing } from "./reader.js";
 
 const MIB = 1024 * 1024;
-/** Each mark costs two syncs. */
+/** Minimum time between two marks that are written, because each mark costs two fsyncs. */
 const MARK_INTERVAL_MS = 1_000;
-/** A file is finished at either limit. The age bounds what a copy of the finished files lacks. */
+/**
+ * A file is finished when it reaches either limit. `ageMs` bounds how much recent history is missing from a copy that
+ * has only the finished files.
+ */
 const FILE = { ageMs: 60_000, bytes: 64 * MIB };
-/** An export reads a whole base. So a base also ends when it has `bytes`, and `growth` times the size of its listing. */
+/**
+ * Limits of a base directory. A new base begins after `ageMs`. An export reads a whole base, so a new base also begins
+ * when the current one has reached both `bytes` and `growth` times the size of its initial listing of all objects.
+ */
 const BASE = { ageMs: 86_400_000, bytes: 1024 * MIB, growth: 5 };
 
 export interface WriterOptions {
   readonly keyspace: string;
-  /** Infinity keeps all bases. */
+  /** How long to keep history. Infinity keeps all base directories. */
   readonly keepMs: number;
   readonly now: () => number;
   readonly note: (text: string) => void;
@@ -52,7 +58,7 @@ interface Base {
   bytes: number;
   /** The sizes of its finished files, by name. */
   readonly finished: Map<string, number>;
-  /** Time and size of the base at its first mark. */
+  /** The time and the size of the base at its first mark, which ends its initial listing of all objects. */
   listed: { readonly timeMs: number; readonly bytes: number } | undefined;
 }
 
@@ -70,12 +76,15 @@ export class ArchiveWriter {
   readonly #options: WriterOptions;
   #base: Base | undefined;
   #file: OpenFile | undefined;
-  /** The checkpoint of the last batch, unless it is written. */
+  /** The checkpoint of the last batch, if it has not been written yet. */
   #pending: Checkpoint | undefined;
   #lastMark: Mark | undefined;
   #isLastMarkUsable = false;
   #gap: string | undefined;
-  /** The running feed belongs to a base that has ended. Its batches would give a new base without a listing. */
+  /**
+   * True if the running feed belongs to a base directory that has ended. The feed must restart, because a new base must
+   * begin with a listing of all objects.
+   */
   #mustRestart = false;
 
   constructor(archive: ArchiveReader, options: WriterOptions) {
@@ -89,7 +98,10 @@ export class ArchiveWriter {
     }
   }
 
-  /** Call it for each new loop of the feed. Returns its cursor, or undefined if it must begin with a listing. */
+  /**
+   * Call it whenever the change feed is started again. Returns the cursor at which to continue, or undefined if the
+   * feed must begin with a listing of all objects.
+   */
   beginFeed(): string | undefined {
     this.#mustRestart = false;
     return this.#base?.cursor;
@@ -99,7 +111,10 @@ export class ArchiveWriter {
     return this.#lastMark;
   }
 
-  /** Undefined from when the base is found damaged until the first mark of the next base. */
+  /**
+   * The last mark that an export can use. It is undefined after the current base directory is found damaged, until the
+   * next base has its first mark.
+   */
   get usableMark(): Mark | undefined {
     return this.#isLastMarkUsable ? this.#lastMark : undefined;
   }
@@ -108,7 +123,10 @@ export class ArchiveWriter {
     return this.#base?.listed === undefined;
   }
 
-  /** Returns false if the base has ended, so that the feed must begin again. */
+  /**
+   * Appends a batch of the change feed. Returns false if the base directory has ended, so that the feed must start
+   * again.
+   */
   add(batch: RecordBatch): boolean {
     if (this.#file === undefined) this.#checkFiles("names");
     if (this.#mustRestart) return false;
@@ -129,14 +147,17 @@ export class ArchiveWriter {
       if (this.#mustRestart) return;
       this.#options.note(`${base.header.base} has all objects; its first mark is at ${this.#lastMark?.to}`);
     }
-    // Both distances are absolute, because the clock may have been set back.
+    // Both time differences are taken as absolute values, because the clock may have been set back.
     const isDue = Math.abs(toMs - Date.parse(this.#lastMark?.to ?? "")) >= MARK_INTERVAL_MS;
     if (isDue && this.#checkFiles("names")) this.#checkpoint(file);
     const isOld = Math.abs(toMs - base.listed.timeMs) >= Math.min(BASE.ageMs, this.#options.keepMs);
     if (isOld || base.bytes >= Math.max(BASE.bytes, BASE.growth * base.listed.bytes)) this.endBase();
   }
 
-  /** Call it regularly even without batches: the last file matters most when the deployment is gone. */
+  /**
+   * Finishes the open file if it is older than `FILE.ageMs`. Call it regularly even if no batches arrive: the last file
+   * matters most when the deployment is gone.
+   */
   finishOldFile(): void {
     if (this.#file && Math.abs(this.#options.now() - this.#file.openedMs) >= FILE.ageMs) this.finishFile();
   }
@@ -154,10 +175,14 @@ export class ArchiveWriter {
     if (!this.isListing) this.#deleteOldBases(true);
   }
 
-  /** `gap` says why the base cannot be continued. */
+  /**
+   * Ends the current base directory, so that the feed restarts with a new base. `gap` says why the base cannot be
+   * continued, if an error is the cause.
+   */
   endBase(gap?: string): void {
     this.finishFile();
-    // A base without a mark is useless, and listings that keep failing would fill the disk.
+    // Delete a base whose listing of all objects is unfinished. It has no mark and is useless, and repeated failures
+    // would fill the disk.
     if (this.#base !== undefined && this.isListing) this.#deleteBase(this.#base.header.base);
     if (gap !== undefined) this.#options.note(`warning: the archive needs a new base, because ${gap}`);
     this.#base = undefined;
@@ -165,7 +190,10 @@ export class ArchiveWriter {
     this.#mustRestart = true;
   }
 
-  /** Ends the base and returns false if it has lost a file. Names cost one system call, and sizes one for each file. */
+  /**
+   * Checks that the current base directory still has all its files. If not, ends the base and returns false. Checking
+   * "names" costs one system call, and checking "sizes" costs one for each file.
+   */
   #checkFiles(depth: "names" | "sizes"): boolean {
     if (this.#base === undefined) return false;
     const path = join(this.#directory, this.#base.header.base);
@@ -182,13 +210,16 @@ export class ArchiveWriter {
     return false;
   }
 
-  /** Leaves the open file as a crash would. */
+  /** Closes the open file without finishing it, which leaves it as a crash would. */
   close(): void {
     if (this.#file !== undefined) fs.closeSync(this.#file.descriptor);
     this.#file = undefined;
   }
 
-  /** Checks the whole last base, because marks that are added to a damaged base could never be exported. */
+  /**
+   * Continues the last base directory of an existing archive. The whole base is checked first, because marks that are
+   * added to a damaged base could never be exported.
+   */
   #resume(archive: ArchiveReader): void {
     this.#lastMark = archive.recordedMark();
     for (const name of archive.bases.toReversed()) {
@@ -202,7 +233,7 @@ export class ArchiveWriter {
         continue;
       }
       const { header, cursor, bytes, offset, checksum } = last;
-      // Before the first write, so that a shorter --keep helps on a full disk.
+      // Delete old bases before the first write, so that a shorter --keep helps on a full disk.
       this.#deleteOldBases(listed !== undefined && listed.bytes <= bytes - offset);
       this.#lastMark = mark ?? header.previous;
       this.#isLastMarkUsable = mark !== undefined || header.gap === undefined;
@@ -219,7 +250,8 @@ export class ArchiveWriter {
 
   #beginBase(cursor: string): Base {
     const { keyspace, now, note } = this.#options;
-    // Readers rely on the order of names, even if the clock was set back.
+    // The new name must sort after all earlier names even if the clock was set back, because readers rely on that
+    // order.
     const earlier = [...basesIn(this.#directory).map(timeOfBase), Date.parse(this.#lastMark?.to ?? "") || 0];
     const base = baseName(Math.max(now(), Math.max(...earlier) + 1));
     fs.mkdirSync(join(this.#directory, base), { mode: 0o700 });
@@ -285,7 +317,10 @@ export class ArchiveWriter {
     }
   }
 
-  /** The last file goes first, so that a crash leaves a shorter base, and not one with a hole. */
+  /**
+   * Deletes a base directory. The last file is deleted first, so that a crash leaves a shorter base, and not a base
+   * with a hole.
+   */
   #deleteBase(base: string): void {
     const path = join(this.#directory, base);
     if (!fs.existsSync(path)) return;
