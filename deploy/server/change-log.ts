@@ -2,7 +2,10 @@
 import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 
-/** Bytes for each shard. 0 turns the log off, and `true` turns it on without changing a size that was set. */
+/**
+ * The size limit of each shard's change log, in bytes. 0 turns the log off, and `true` turns it on without changing a
+ * size that was set.
+ */
 export type ChangeLogBound = number | true;
 
 export const CHANGE_LOG_SIZES = 'a size from 1KiB to 1GiB, such as "64MiB"';
@@ -17,7 +20,7 @@ const UNITS: Readonly<Record<string, number>> = {
   gib: 2 ** 30,
 };
 
-/** Undefined unless the value is a boolean or a size. */
+/** Parses the option `changeLog`. Returns undefined unless the value is a boolean or a valid size. */
 export function boundOf(value: unknown): ChangeLogBound | undefined {
   if (typeof value === "boolean") return value || 0;
   if (typeof value !== "string" && typeof value !== "number") return undefined;
@@ -26,7 +29,7 @@ export function boundOf(value: unknown): ChangeLogBound | undefined {
   return bytes >= LIMITS.changeLogBytesMin && bytes <= LIMITS.changeLogBytesMax ? bytes : undefined;
 }
 
-/** Undefined if the flag is not given. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses the flag `--change-log`. Returns undefined if it is not given. Throws DL_ERR_INVALID_ARGUMENT. */
 export function boundOfFlag(flag: unknown): ChangeLogBound | undefined {
   const bound = boundOf(flag === "off" ? false : flag === "on" || flag);
   if (flag === undefined || bound !== undefined) return bound;

@@ -54,7 +54,9 @@ export async function lockServeDirectory(data: string): Promise<DirectoryLock> {
   }
 }
 
-/** Undefined if the directory is new. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
+/**
+ * Reads serve.json. Resolves to undefined if the directory is new. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION.
+ */
 export async function readServeFile(data: string): Promise<ServeFile | undefined> {
   const path = join(data, SERVE_FILE);
   let parsed: unknown;
@@ -74,13 +76,16 @@ export async function readServeFile(data: string): Promise<ServeFile | undefined
   return { deploymentId, mode, hadMaster: hadMaster === true, hadKeyspace: hadKeyspace === true };
 }
 
-/** Replaces the file durably. The caller holds the lock. */
+/** Replaces serve.json durably. The caller must hold the directory lock. */
 export function writeServeFile(data: string, file: ServeFile): Promise<void> {
   const text = `${JSON.stringify({ version: 1, ...file }, null, 2)}\n`;
   return writeDurably(createRealFiles(), data, SERVE_FILE, Buffer.from(text));
 }
 
-/** Records a step of the first start, unless it is recorded. The caller holds the lock. */
+/**
+ * Records in serve.json that a step of the first start is done, unless it is recorded already. The caller must hold the
+ * directory lock.
+ */
 export async function markServeFile(data: string, step: "hadMaster" | "hadKeyspace"): Promise<void> {
   const file = await readServeFile(data);
   if (file?.[step] === false) await writeServeFile(data, { ...file, [step]: true });

@@ -10,7 +10,7 @@ import { type FullSettings, portOf, type SingleSettings, securityOf } from "./se
 /** The settings that mean the same for every host. */
 export type HostSettings = SingleSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
 
-/** The parts in which a host beside its master differs from a host on a network. */
+/** The options that differ between a host that shares a process with its master and a host on a network. */
 export interface HostParts {
   /** The directory, addresses, apps and environment of the host. */
   readonly options: NodeHostOptions;
@@ -20,7 +20,7 @@ export interface HostParts {
   readonly onOpen: (host: NodeHost) => void;
 }
 
-/** Resolves when the host is open and takes calls of objects. */
+/** Opens a host, and resolves when it accepts calls to objects. */
 export async function openHost(settings: HostSettings, parts: HostParts): Promise<NodeHost> {
   const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0, dataCheckInterval } = settings;
   const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(settings.downAfter);

@@ -27,10 +27,10 @@ export interface HttpOptions {
 
 export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
 
-/** The state of whatever runs the server, and its list of things to close. */
+/** The state of the process that runs the HTTP server. `defer` registers a step to run at shutdown. */
 export interface Lifecycle {
   readonly ready: boolean;
-  /** Aborted when it stops. */
+  /** Aborted when the process begins to stop. */
   readonly signal: AbortSignal;
   defer(step: () => Promise<void>): void;
 }

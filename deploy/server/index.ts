@@ -70,7 +70,8 @@ async function openDeployment(
     timeoutMs,
     effectsFinishMs,
   } = options;
-  // `reuse` replaces these. The handlers are code of the application, as the definitions are.
+  // A later `open` with `reuse` replaces the definitions and `latest`. The error handlers are replaced too, because
+  // they are application code, like the definitions.
   const definitions = definitionsOf(options);
   let latest = options;
   const onError: ErrorHandler | undefined = options.onError && ((...args) => latest.onError?.(...args));
@@ -121,7 +122,7 @@ function definitionsOf({ objects }: OpenDeploymentOptions): Map<string, ObjectDe
   return definitionsByName(MAIN, [...new Set(objects)]);
 }
 
-/** Returns false if the maps were equal. */
+/** Replaces the contents of `map` by those of `next`. Returns false if the maps were already equal. */
 function replaceAll<Value>(map: Map<string, Value>, next: ReadonlyMap<string, Value>): boolean {
   if (map.size === next.size && [...next].every(([key, value]) => map.get(key) === value)) return false;
   map.clear();

@@ -17,9 +17,12 @@ import type { ChangeLogBound } from "./change-log.js";
 import { markServeFile, readServeFile } from "./directory.js";
 import { DEFAULT_SHARDS, MAIN } from "./names.js";
 
-/** The pause between two polls grows with the time that has passed, between these values. */
+/** The pause between two polls is `share` of the time waited so far, limited to `min` and `max` milliseconds. */
 const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
-/** Limit for a step of the master. Loading data has no limit, because its duration grows with the data. */
+/**
+ * Timeout of a start-up step that waits for the master. Loading data has no timeout, because its duration grows with
+ * the data.
+ */
 const STEP_LIMIT_MS = 120_000;
 
 /** Master and host of the process, while it starts. */
@@ -41,7 +44,7 @@ export async function untilMasterLeads(master: Master, signal: AbortSignal): Pro
   });
 }
 
-/** Resolves when the master knows this start of the host, or has refused its directory. */
+/** Resolves when the master has registered the host's current incarnation, or has refused its directory. */
 export async function untilHostKnown({ master, host, signal }: Starting): Promise<void> {
   await until("the master to register the host", { master, signal }, () => {
     host.campaignAlone();
@@ -55,14 +58,15 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
       master.loop.poke();
       return false;
     }
-    // The report of a host without shards starts no cycle.
+    // The report of a host without shards does not trigger a cycle of the leader loop, so trigger it here.
     if (!isKnown) master.loop.poke();
     if (faultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
     return isKnown && (featureLevel >= FEATURE_LEVEL || isHeld);
   });
   const { hosts, featureLevel } = master.store.view();
-  // Otherwise the first commands after an upgrade would still run at the old level.
+  // Tell the host the feature level now. Otherwise the first commands after an upgrade would still run at the old
+  // level.
   if (faultOf(host) === "" && hosts.get(host.hostId)?.removed !== true) await host.learnFeatureLevel(featureLevel);
 }
 
@@ -91,7 +95,10 @@ export async function ensureMain(starting: Starting, address: string, shape: Mai
   await markServeFile(data, "hadKeyspace");
 }
 
-/** A number that an operator has chosen stays, or each restart would undo that change. */
+/**
+ * Turns on automatic splitting for an existing keyspace. If an operator has set a shard count, it only warns, because
+ * otherwise each restart would undo the operator's change.
+ */
 async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Starting["warn"]): Promise<void> {
   const { wanted } = growthOf(keyspace);
   if (wanted === "auto") return;
@@ -174,7 +181,10 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
   return answering.size;
 }
 
-/** Call it when the shards answer. A shard that needs an operator must not keep the others from starting. */
+/**
+ * Sets the change log size of each shard of the keyspace. Call it when the shards answer. Failures only cause a
+ * warning, because a shard that needs an operator must not keep the others from starting.
+ */
 export async function ensureChangeLog({ master, host, warn }: Starting, bound: ChangeLogBound): Promise<void> {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];
   const options = { timeoutMs: STEP_LIMIT_MS };

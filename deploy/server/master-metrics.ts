@@ -21,10 +21,13 @@ import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 
-/** The capacity forecast tries thousands of placements, so frequent scrapes share one. */
+/**
+ * The capacity forecast tries thousands of placements, so it is computed at most this often, however frequent the
+ * scrapes are.
+ */
 const FORECAST_EVERY_MS = 10_000;
 
-/** Kept from one scrape to the next. */
+/** State that `updateMasterMetrics` keeps from one Prometheus scrape to the next. */
 export interface Scrapes {
   forecastDueMs?: number;
 }
@@ -126,8 +129,8 @@ function updateHostMetrics(set: (name: string, help: string, value: number) => v
 }
 
 /**
- * In a large deployment the forecast takes too long for a scrape, so a scrape shows the forecast that an earlier scrape
- * started.
+ * Updates the gauges of disk and heap capacity. In a large deployment the capacity forecast takes too long for a
+ * scrape, so a scrape shows the forecast that an earlier scrape started.
  */
 function updateCapacityMetrics(
   master: Master,

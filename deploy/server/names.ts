@@ -2,16 +2,22 @@
 
 /** Name of the keyspace, and of the app that its shards run. */
 export const MAIN = "main";
-/** Spreads evenly over one to four hosts, and over six and twelve. */
+/** Default number of shards. Twelve shards spread evenly over one to four hosts, and over six and twelve. */
 export const DEFAULT_SHARDS = 12;
 /** The most shards that a keyspace can have. */
 export const SHARDS_MAX = 1_024;
-/** Raft address of the master and the host of one process. They bind no Raft port, and nobody can connect to this. */
+/**
+ * Placeholder Raft address of the master and the host in a single-process deployment. They bind no Raft port, and
+ * nobody can connect to this address.
+ */
 export const SINGLE_RAFT_ADDRESS = "127.0.0.1:0";
 /** Prefix of a module in the setting `apps`; see `asMain`. */
 export const AS_MAIN = `${MAIN}=`;
 
-/** The argument for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
+/**
+ * Returns the argument for `loadApps` that loads the objects of this module as the app `main`, which `drumline serve`
+ * runs.
+ */
 export function asMain(path: string): string {
   return `${AS_MAIN}${path}`;
 }

@@ -2,7 +2,10 @@
 import type { TransportFactory } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
 
-/** For `factories.transport`. The host opens its log immediately, and starts its replicas when `ready` has resolved. */
+/**
+ * Returns a transport factory for `factories.transport`. The host opens its log immediately, and starts its replicas
+ * when `ready` has resolved.
+ */
 export const noNetwork =
   (ready?: Promise<unknown>): TransportFactory =>
   ({ advertiseAddress = "" }) => ({

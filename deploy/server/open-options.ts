@@ -143,7 +143,7 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
   const problems = problemsOf(options);
   const settings: Record<string, unknown> = {};
   const given = Object.keys(SETTINGS).filter((key) => Reflect.get(options, key) !== undefined);
-  // Loaded only if needed, because the schemas take a tenth of the time to start.
+  // Load the schemas only if needed, because loading them takes a tenth of the start-up time.
   const { SCHEMAS } = given.length > 0 ? await import("../../shared/config/schema.js") : { SCHEMAS: undefined };
   for (const [key, schema] of Object.entries({ ...SCHEMAS?.master.shape, ...SCHEMAS?.nodehost.shape })) {
     if (!given.includes(key)) continue;
@@ -166,7 +166,7 @@ export function fixedChanges(first: OpenDeploymentOptions, later: OpenDeployment
   return (Object.keys(OPTIONS) as (keyof OpenDeploymentOptions)[]).filter((key) => {
     if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;
     if (key === "onError") return first.onError === undefined && later.onError !== undefined;
-    // Each evaluation of a module makes another logger.
+    // Compare only whether there is a logger, because each evaluation of the application's module creates a new logger.
     if (key === "logger") return (first.logger === undefined) !== (later.logger === undefined);
     return !isDeepStrictEqual(first[key], later[key]);
   });
@@ -206,7 +206,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   return problems;
 }
 
-/** Settings that would have no effect without another one. */
+/** Returns an error text for each given setting that has no effect without another setting that is missing. */
 function mismatchesOf(given: ReadonlySet<string>): string[] {
   const needs: Readonly<Record<string, readonly string[]>> = {
     host: ["ports", "objectsPort"],

@@ -1,6 +1,6 @@
 /**
- * Call streams between a client and a host in one process. Two streams in memory take the place of gRPC and its socket,
- * and the code on both sides is the same as with a socket.
+ * Call streams between a client and a host in one process. Two in-memory streams replace gRPC and its socket, and the
+ * code on both sides is the same as with a socket.
  *
  * Invariants: a message is encoded and decoded as on the wire, so the two sides share no object. It arrives after its
  * sender has returned, and outside of the sender's async context.
@@ -11,7 +11,10 @@ import type { OwnHost } from "../../shared/access/index.js";
 import { emptyContext } from "../../shared/patches/empty-context.js";
 import { CALLS, statusOf } from "../../shared/wire/index.js";
 
-/** Undefined if the host must see the certificate of each caller. */
+/**
+ * Returns an in-memory connection to a host in this process. Returns undefined if the host must see the certificate of
+ * each caller.
+ */
 export function ownHostOf({
   apiAddress,
   serveLocal,
@@ -28,7 +31,10 @@ export function ownHostOf({
   };
 }
 
-/** It needs no backpressure: the host's window limits the calls, and the client reads every answer immediately. */
+/**
+ * Creates one end of the in-memory stream. It needs no backpressure: the host's flow-control window limits the calls in
+ * flight, and the client reads every answer immediately.
+ */
 function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode: (bytes: Buffer) => T): Duplex {
   const context = emptyContext();
   return new Duplex({
@@ -40,7 +46,7 @@ function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode:
         try {
           copy = decode(encode(message));
         } catch (error) {
-          // As in gRPC, this ends the stream and not the process.
+          // As in gRPC, an encoding error ends the stream, and does not crash the process.
           const failure = Object.assign(new Error(), statusOf(error));
           peer().destroy(failure);
           return done(failure);

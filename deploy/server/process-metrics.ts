@@ -23,8 +23,9 @@ export class ProcessMetrics extends TextMetrics {
 }
 
 /**
- * Node records the time between two samples, so an idle process would show a lag of `SAMPLE_MS`. This replaces the gauge
- * by one that shows how late the samples were. It is registered after the gauge whose collection sets the original.
+ * Node records the time between two samples, so an idle process would show a lag of `SAMPLE_MS`. This function replaces
+ * a lag gauge by a new gauge that subtracts the interval. The new gauge is registered last, so it is collected after
+ * the prom-client gauge whose `collect` updates the original.
  */
 function subtractInterval(registry: Registry, figure: string): void {
   const name = `nodejs_eventloop_lag_${figure}_seconds`;

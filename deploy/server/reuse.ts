@@ -1,9 +1,9 @@
 /**
  * Tracks the deployments that `open` runs in this process, so that `reuse` finds them. Frameworks evaluate a module
- * again after an edit, and bundlers make copies of this one. So the list is kept on the process.
+ * again after an edit, and bundlers make copies of this module. So the list is stored on the `process` object.
  *
- * Invariants: a directory has one entry, from the call of `open` until it is closed or has failed to open. All copies of
- * the package share the list, so the form of `Entry` must not change.
+ * Invariants: a directory has one entry, from the call of `open` until it is closed or has failed to open. All copies
+ * of the package share the list, so the form of `Entry` must not change.
  */
 import { existsSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -15,15 +15,21 @@ const ENTRIES = Symbol.for("drumline.openDeployments");
 /** A deployment that has opened. */
 export interface Running<Client> {
   readonly client: Client;
-  /** Takes over the definitions and handlers. Throws DL_ERR_APP_INVALID, and has then changed nothing. */
+  /**
+   * Switches the running deployment to the object definitions and error handlers of these options. If it throws
+   * DL_ERR_APP_INVALID, it has changed nothing.
+   */
   update(options: OpenDeploymentOptions): void;
-  /** Undefined until `close` is called. */
+  /** Returns the promise of `close`, or undefined if `close` has not been called. */
   closing(): Promise<void> | undefined;
 }
 
 type Entry<Client> = Promise<Running<Client>>;
 
-/** `data` is absolute. `start` opens the directory, and must call `onClosed` when it has released it. */
+/**
+ * Opens the deployment in `data`, or with `reuse` returns the client of the deployment that is already open there.
+ * `data` must be absolute. `start` opens the directory, and must call `onClosed` when it has released it.
+ */
 export async function openOrReuse<Client>(
   data: string,
   options: OpenDeploymentOptions,
@@ -49,7 +55,7 @@ export async function openOrReuse<Client>(
   if (!isTaken) entries.set(key, entry);
   try {
     const { client } = await entry;
-    // The lock has decided: whoever had the entry has closed, or lost the race.
+    // This call has acquired the directory lock, so the owner of any earlier entry has closed, or lost the race.
     entries.set(key, entry);
     return client;
   } catch (error) {

@@ -1,10 +1,13 @@
-/** The settings that have a meaning in one process, and the addresses that follow from them. */
+/** The settings that apply to a single-process deployment, and the addresses that follow from them. */
 
 import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
 import { hostPortText } from "../../shared/input/host-port.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 
-/** Keys of those settings. The others concern NATS, Raft ports, or the choice between hosts. */
+/**
+ * Keys of the settings that apply to a single-process deployment. The others concern NATS, Raft ports, or the choice
+ * between hosts.
+ */
 export const SINGLE_KEYS = [
   ...([
     "deploymentId",
@@ -37,12 +40,15 @@ export const SINGLE_KEYS = [
 
 type All = Omit<MasterConfig, "deploymentId"> & NodeHostConfig;
 
-/** Values that the schemas have checked. A missing one has its default. */
+/** Settings of a single-process deployment, already validated by the schemas. A missing setting has its default. */
 export type SingleSettings = { readonly data: string } & {
   readonly [Key in Exclude<(typeof SINGLE_KEYS)[number], "data">]?: All[Key] | undefined;
 };
 
-/** The defaults of the schemas, repeated because their library would take a tenth of the time to start. */
+/**
+ * The defaults of the configuration schemas. They are repeated here because loading the schema library would take a
+ * tenth of the start-up time.
+ */
 export const SINGLE_DEFAULTS = {
   host: "127.0.0.1",
   downAfter: 300_000,
@@ -55,10 +61,13 @@ export const SINGLE_DEFAULTS = {
   backupKeep: 7,
 };
 
-/** Settings in which those with a default have a value. */
+/** Settings with all defaults filled in. */
 export type FullSettings = SingleSettings & Readonly<typeof SINGLE_DEFAULTS>;
 
-/** Distance of each port from `ports`. The first two are those of a host, whose Raft port is not bound. */
+/**
+ * Offset of each port from the setting `ports`. `api` and `http` have the same offsets as on an ordinary host. The Raft
+ * port is not bound.
+ */
 export const SINGLE_PORTS = { api: 1, http: 2, admin: 3 } as const;
 
 /** Adds the defaults. */
@@ -73,7 +82,7 @@ export interface Port {
   readonly listen: string;
 }
 
-/** Undefined if the port is not opened. */
+/** Returns the addresses of the named port, or undefined if the settings do not open it. */
 export function portOf(
   settings: SingleSettings & { readonly host: string },
   name: keyof typeof SINGLE_PORTS | "objects",
@@ -91,7 +100,7 @@ export interface Security {
   readonly tokenFile?: string;
 }
 
-/** Undefined without certificates. */
+/** Returns the TLS files and the token file of the settings, or undefined if no certificates are set. */
 export function securityOf(settings: SingleSettings): Security | undefined {
   const {
     tlsCa: caFile,

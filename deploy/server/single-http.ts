@@ -22,7 +22,7 @@ export interface Started {
   notReady: () => string;
 }
 
-/** Resolves to the server, and to an environment whose metrics it serves. */
+/** Starts the HTTP server. Resolves to the server, and to an environment whose metrics it serves. */
 export async function startSingleHttp(port: Port, plain: Env, started: Started): Promise<[HttpServer, Env]> {
   const registry = new ProcessMetrics();
   const env = { ...plain, metrics: registry };

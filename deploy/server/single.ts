@@ -41,16 +41,19 @@ import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityO
 import type { Started } from "./single-http.js";
 import { makeSockets, type Sockets } from "./sockets.js";
 
-/** Longer than host and master wait for their own parts. */
+/** Timeout of the shutdown. It is longer than the timeouts with which the host and the master close their own parts. */
 const CLOSE_LIMIT_MS = 150_000;
-/** Timers of the environment do not keep the process alive, and no socket is open during start-up and shutdown. */
+/**
+ * Interval of a dummy timer that keeps the process alive. The timers of `Env` do not keep it alive, and no socket is
+ * open during start-up and shutdown.
+ */
 const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;
 
 /** What `startSingle` runs. */
 export interface SingleOptions {
   readonly settings: SingleSettings;
-  /** If one has objects and is named `main`, the keyspace of that name is created for it. */
+  /** The apps that the host offers. If an app of objects is named `main`, the keyspace `main` is created for it. */
   readonly apps: readonly App[];
   readonly shards: number | "auto" | undefined;
   readonly storage?: ObjectStorage | undefined;
@@ -62,7 +65,7 @@ export interface SingleOptions {
   readonly signal?: AbortSignal;
   /** Called when the host serves, before the process reports that it is ready. A rejection ends the start. */
   readonly onHostOpen?: (host: NodeHost, env: Env) => Promise<void>;
-  /** Rejects instead of continuing, if no shard of the keyspace can answer. */
+  /** If true, the start fails when no shard of the keyspace can answer. */
   readonly needsObjects?: boolean;
 }
 
@@ -84,11 +87,11 @@ export interface Single {
   readonly deploymentId: number;
   readonly hostId: string;
   readonly env: Env;
-  /** For a client in this process. Undefined with certificates. */
+  /** An in-memory connection to the host, for a client in this process. Undefined if certificates are configured. */
   readonly ownHost: OwnHost | undefined;
-  /** Call it after a change of the definitions of objects. */
+  /** Tells the host that the object definitions have changed. Call it after each such change. */
   readonly redefine: () => void;
-  /** Idempotent. */
+  /** Stops the deployment. Idempotent. */
   close(): Promise<void>;
 }
 
@@ -103,7 +106,10 @@ interface Context {
   readonly started: Started;
 }
 
-/** Resolves when the shards of the keyspace answer. If it rejects, everything is closed again. */
+/**
+ * Starts a single-process deployment. Resolves when the shards of the keyspace answer. If it rejects, everything is
+ * closed again.
+ */
 export async function startSingle(options: SingleOptions): Promise<Single> {
   const settings = withDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
@@ -144,7 +150,7 @@ function checkSettings(settings: FullSettings, { logger }: Env): void {
   warn(logger, {}, `anyone who can reach ${open.join(" or ")} has full access: there are no certificates (tlsDir)`);
 }
 
-/** Reads the id of the deployment, or founds one in a new directory. */
+/** Reads the id of the deployment, or creates an id if the directory is new. */
 async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { random }: Env): Promise<number> {
   const paths = servePaths(data);
   const file = await readServeFile(data);
@@ -154,7 +160,7 @@ async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { rand
   }
   const master = await readIdentity(createRealFiles(), paths.master);
   const host = await readIdentity(createRealFiles(), paths.host);
-  // A new master would delete the replicas that it does not know.
+  // Refuse to start a new master beside existing host data, because it would delete the replicas that it does not know.
   if (host !== undefined && master === undefined && file?.hadMaster !== false) {
     throw new OpError("DL_ERR_DATA_LOST", `${paths.master} is gone: put it back, or restore a backup`);
   }
@@ -183,7 +189,8 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
     await markServeFile(settings.data, "hadMaster");
     return opened;
   });
-  // Both logs are opened at the same time. The host's first report waits, because only a leader answers it.
+  // The master and the host open their logs concurrently. The host's first report waits for `leading`, because only a
+  // leader answers it.
   const opening = openOwnHost(context, leading);
   await Promise.allSettled([leading, opening]);
   const [{ master, admin }, host] = [await leading, await opening];
@@ -214,7 +221,10 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   return { addresses, deploymentId, hostId: host.hostId, env, ownHost: ownHostOf(host), redefine };
 }
 
-/** Opened first and closed last, so that the process is "alive" while it loads its data. */
+/**
+ * Opens the HTTP port. It is opened first and closed last, so that liveness checks succeed while the process loads its
+ * data.
+ */
 async function openHttp({ settings, env, cleanup, started }: Context): Promise<{ http: string | undefined; env: Env }> {
   const port = portOf(settings, "http");
   if (port === undefined) return { http: undefined, env };
@@ -241,7 +251,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     dataCheckIntervalMs: settings.dataCheckInterval,
     onFatal: options.onFatal,
     mutualTls: security?.mutualTls,
-    // The metrics of shard 0 have the same names as those of the host.
+    // Disable the metrics of shard 0, because they have the same names as those of the host.
     host: { factories: { transport: noNetwork() }, metrics: noMetrics },
   });
   started.master = master;

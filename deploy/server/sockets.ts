@@ -1,7 +1,7 @@
 /**
  * The private sockets of a deployment in one process. They are in `run` below the data directory, which only the owner
  * may enter, so they need no certificates. Where that path cannot hold a socket, `run` is a link to a temporary
- * directory. Commands load this file, so it must stay small.
+ * directory. CLI commands load this file, so it must stay small.
  */
 import { existsSync, realpathSync } from "node:fs";
 import { lstat, mkdir, mkdtemp, readlink, rm, rmdir, symlink } from "node:fs/promises";
@@ -14,7 +14,7 @@ import { socketAddress } from "../../shared/input/host-port.js";
 const RUN = "run";
 const MASTER = "master.sock";
 const HOST = "host.sock";
-/** The limit of macOS; Linux allows 107. Node may cut a longer path without an error. */
+/** Maximum length of a socket path on macOS; Linux allows 107. Node may truncate a longer path without an error. */
 const PATH_BYTES_MAX = 103;
 
 /** Addresses for the gRPC APIs. */
@@ -45,7 +45,9 @@ export function hasMasterSocket(data: string): boolean {
   return existsSync(join(data, RUN, MASTER));
 }
 
-/** The admin API of the process that runs on `data`. Throws DL_ERR_UNREACHABLE if there is none. */
+/**
+ * Returns the address of the admin API of the process that runs on `data`. Throws DL_ERR_UNREACHABLE if there is none.
+ */
 export function masterSocketOf(data: string): string {
   const path = join(data, RUN, MASTER);
   try {
@@ -61,12 +63,18 @@ export function masterSocketOf(data: string): string {
   }
 }
 
-/** A comma would split the address where lists of addresses are text. */
+/**
+ * True if a socket path in this folder is short enough, and has no control characters or commas. A comma would split
+ * the address in a comma-separated list of addresses.
+ */
 function isUsable(folder: string): boolean {
   return Buffer.byteLength(join(folder, MASTER)) <= PATH_BYTES_MAX && !/[,\p{C}\p{Zl}\p{Zp}]/u.test(folder);
 }
 
-/** Some file systems have no sockets, such as the folders that a virtual machine shares with its host. */
+/**
+ * Tests whether a socket can be created in this folder. Some file systems do not support sockets, such as the folders
+ * that a virtual machine shares with its host.
+ */
 function holdsSockets(folder: string): Promise<boolean> {
   if (!isUsable(folder)) return Promise.resolve(false);
   return new Promise((resolve) => {
@@ -75,7 +83,10 @@ function holdsSockets(folder: string): Promise<boolean> {
   });
 }
 
-/** Removes only the files that this module makes. A link in a copied directory may lead to a process that runs. */
+/**
+ * Removes the `run` directory or link, but only the files that this module creates. If the data directory was copied,
+ * the link may lead to the sockets of a running process, which are left alone.
+ */
 async function removeRun(run: string): Promise<void> {
   const found = await lstat(run).catch(() => undefined);
   if (found === undefined) return;
