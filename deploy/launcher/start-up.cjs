@@ -22,10 +22,13 @@ const ROLES = new Map([
 ]);
 const NODE_MAJOR = Number.parseInt(process.versions.node, 10);
 const SMALL_MACHINE_BYTES = 2 ** 30;
-/** New buffers count as growth, so without a minimum a small heap would be collected several times per second. */
+/**
+ * The heap may grow by `percent` between two full collections, but at least by `bytesMin`. New buffers count as growth,
+ * so without a minimum a small heap would be collected several times per second.
+ */
 const GROWTH = { percent: 50, bytesMin: 64 * 2 ** 20 };
 
-/** `args` are the arguments of the `drumline` command. */
+/** Returns the role of the process for `startUp`. `args` are the arguments of the `drumline` command. */
 function roleOf(args) {
   return ROLES.get(args.find((arg) => ROLES.has(arg))) ?? "command";
 }
@@ -35,7 +38,7 @@ function isSmallMachine() {
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY) <= SMALL_MACHINE_BYTES;
 }
 
-/** `role` is "host", "server" (any other long-running process) or "command". */
+/** Sets V8's flags for this process. `role` is "host", "server" (any other long-running process) or "command". */
 function startUp(role) {
   if (role !== "command") collectBuffersYoung();
   if (role === "host" && !isSmallMachine()) keepOptimizedCode();
@@ -51,17 +54,19 @@ function setFlag(flag) {
 }
 
 /**
- * V8 collects the young generation when its buffers reach four times this capacity. With the default of Node 24, a
- * collection of the whole heap always comes first.
+ * Makes V8 free short-lived buffers in collections of the young generation. V8 starts such a collection when the young
+ * buffers reach four times the capacity that this flag sets. With the default of Node 24, a collection of the whole
+ * heap always comes first.
  */
 function collectBuffersYoung() {
   if (NODE_MAJOR === 24 && !isGiven(/new[-_]space/)) setFlag("--scavenger-max-new-space-capacity-mb=4");
 }
 
 /**
- * In an idle process, V8's memory reducer frees the shapes of short-lived objects, and discards the code that was optimized
- * for them. Node 24 can run it without that effect. The other versions can only turn it off, which leaves the garbage to
- * the next ordinary collection. Node 20 cannot do that once it has started.
+ * Keeps V8 from deoptimizing an idle host. In an idle process, V8's memory reducer frees the shapes of short-lived
+ * objects, and discards the code that was optimized for them. Node 24 can run it without that effect. The other
+ * versions can only turn it off, which leaves the garbage to the next ordinary collection. Node 20 cannot turn it off
+ * after start-up.
  */
 function keepOptimizedCode() {
   if (isGiven(/memory[-_]reducer/)) return;
@@ -69,7 +74,10 @@ function keepOptimizedCode() {
   else if (NODE_MAJOR === 22 || NODE_MAJOR === 26) setFlag("--memory-reducer-gc-count=0");
 }
 
-/** V8 lets garbage grow to several times the live heap. A host with data on disk needs that memory for the page cache. */
+/**
+ * Limits heap growth once a disk store is opened. V8 lets garbage grow to several times the live heap, but a host with
+ * data on disk needs that memory for the page cache.
+ */
 function limitGarbageWithDataOnDisk() {
   let isSet = isGiven(/heap[-_]growing/);
   subscribe("drumline:disk-store-opened", () => {

@@ -7,13 +7,19 @@
 
 const { isSmallMachine } = require("./start-up.cjs");
 
-/** The limit of Node 20 and 22. Half of it saves little more, and may cost speed. */
+/** Sets the same limit that Node 20 and 22 have by default. Halving it saves little more memory, and may cost speed. */
 const FLAG = "--max-semi-space-size=16";
-/** The user has chosen a size, or has a debugger that a new Node would lose. */
+/**
+ * Matches flags that rule out a restart of Node: the user has chosen a size, or uses a debugger whose connection would
+ * be lost.
+ */
 const OWN_FLAGS = /semi[-_]space|--max[-_]heap[-_]size|--inspect/;
 const DESCRIPTOR_PATH = /\/dev\/fd\/|\/proc\/self\/fd\//;
 
-/** The variables that a server needs in addition to those of this process. Undefined if it needs none. */
+/**
+ * Returns the environment variables that a server needs in addition to those of this process. Undefined if it needs
+ * none.
+ */
 function serverVariables() {
   const { NODE_OPTIONS: options = "" } = process.env;
   // On a small machine, V8 chooses no larger size by itself.
@@ -21,12 +27,16 @@ function serverVariables() {
   return OWN_FLAGS.test(`${options} ${process.execArgv}`) ? undefined : { NODE_OPTIONS: `${options} ${FLAG}`.trim() };
 }
 
-/** Returns only if the process stays as it is. Call it before anything else has an effect. */
+/**
+ * Replaces this process by a Node that has the flag, and returns only if that is not needed or not possible. Call it
+ * before anything that has side effects.
+ */
 function limitYoungGeneration() {
   const { env, execArgv, execPath } = process;
   const args = process.argv.slice(1);
   const variables = serverVariables();
-  // Only the three standard descriptors stay open in the new Node: neither an IPC channel nor `--config <(…)`.
+  // Only stdin, stdout and stderr stay open across `execve`. So skip it if the process has an IPC channel, or an
+  // argument such as `--config <(…)`.
   if (variables === undefined || process.channel || DESCRIPTOR_PATH.test(`${args} ${Object.values(env)}`)) return;
   try {
     process.execve(execPath, [execPath, ...execArgv, ...args], { ...env, ...variables });
