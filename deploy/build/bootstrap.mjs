@@ -17,7 +17,7 @@ import problemOfNode from "../launcher/node-version.cjs";
 import { build, Failure, npmCommand, root } from "./build.mjs";
 import { withProgress } from "./progress.mjs";
 
-// All child processes inherit this; deploy/launcher/command.cjs gives the reason.
+// All child processes inherit this setting. deploy/launcher/command.cjs explains why it is needed.
 process.env.UV_THREADPOOL_SIZE ??= "16";
 
 /**
@@ -130,8 +130,8 @@ async function install() {
 }
 
 /**
- * npm runs `prepare` after an install in a checkout, and when it installs from a git address. After `npm ci --omit=dev`
- * there are no tools to build with, which is intended and no error.
+ * True if the build tools are installed. npm runs `prepare` after an install in a checkout, and when it installs from a
+ * git address. After `npm ci --omit=dev` there are no tools to build with, which is intended and no error.
  */
 function hasTools() {
   return existsSync(join(root, "node_modules", "typescript-native"));

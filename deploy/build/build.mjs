@@ -43,8 +43,8 @@ export class Failure extends Error {
 }
 
 /**
- * Runs the steps that are out of date for a scope. Throws a Failure. A checkout that was built with its tests stays that
- * way, because tsc's record of that build is only right if nothing else writes to dist.
+ * Runs the steps that are out of date for a scope. Throws a Failure. A checkout that was once built with its tests is
+ * always built with them, because tsc's record of that build is only right if nothing else writes to dist.
  */
 export async function build(wanted = "all", { onlyGen = false, force = false } = {}) {
   const scope = existsSync(BUILD_INFO) ? "all" : wanted;
@@ -98,7 +98,10 @@ async function buildGen(withTypes, force) {
   renameSync(fresh, target);
 }
 
-/** Part of the generated code. Deletes only fields that are set: `delete` is slow, and each remote call has a oneof. */
+/**
+ * Replaces protobufjs's setter for a oneof; its source is copied into the generated code. It deletes only fields that
+ * are set: `delete` is slow, and each remote call has a oneof.
+ */
 function oneOfSetter(names) {
   return function (kept) {
     for (const name of names) if (name !== kept && this[name] !== null) delete this[name];
@@ -106,9 +109,9 @@ function oneOfSetter(names) {
 }
 
 /**
- * --force-number changes only the declared types: absent uint64 fields would still be Long objects wherever the package
- * `long` is installed. Generated code reads `$util.Long`, so it gets its own `$util` without Long; the global one of
- * protobufjs belongs to the application.
+ * Makes the generated code use numbers for uint64. --force-number changes only the declared types: absent uint64 fields
+ * would still be Long objects wherever the package `long` is installed. Generated code reads `$util.Long`, so it gets
+ * its own `$util` without Long; the global one of protobufjs belongs to the application.
  */
 function forceNumbers(path) {
   const text = readFileSync(path, "utf8");
@@ -119,8 +122,8 @@ function forceNumbers(path) {
 }
 
 /**
- * Only pbts needs the comments. V8 keeps the text of a module in memory, at two bytes per character if one is beyond
- * Latin-1: 6 MB in every process.
+ * Removes the comments, which only pbts needs, from the generated code. V8 keeps the text of a module in memory, at two
+ * bytes per character if any character is beyond Latin-1. That would take 6 MB in every process.
  */
 function dropComments(path) {
   writeFileSync(path, readFileSync(path, "utf8").replace(/^ *\/\*\*[\s\S]*?\*\/\n|^ +/gm, ""));

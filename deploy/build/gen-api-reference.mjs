@@ -5,7 +5,7 @@
  *   npm run docs                                       builds, and writes all generated pages
  *   node deploy/build/gen-api-reference.mjs [folder]   replaces api/ in that folder, by default in docs/reference
  *
- * `@internal` and `@hidden` keep a declaration off the pages. `@hidden` leaves it in the promised interface.
+ * `@internal` and `@hidden` keep a declaration off the pages. `@hidden` leaves it in the stable public API.
  */
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -16,7 +16,10 @@ import { MarkdownPageEvent, MarkdownTheme, MarkdownThemeContext, ModuleRouter } 
 const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
-/** An export of several entry points is described on the page of the first. */
+/**
+ * The entry points with their descriptions. A symbol that several entry points export is described on the page of the
+ * first.
+ */
 const PURPOSES = {
   "./objects": "Define replicated objects, and call them from Node.",
   "./server": "Run a whole deployment inside your own process.",
@@ -28,7 +31,7 @@ const PURPOSES = {
   "./kv": "The built-in key-value store and its client.",
   "./testing": "Check a state machine, or your own log, transport or bus; simulated disks and networks.",
 };
-/** A longer signature is written for the compiler, and is shown without its types. */
+/** A signature longer than this is unreadable, and is shown without its types. */
 const SIGNATURE_CHARS_MAX = 700;
 const KEYWORDS = new Map([
   [Kind.Function, "function"],
@@ -54,14 +57,20 @@ function hasExample({ comment, signatures = [], children = [] }) {
   return comment?.getTag("@example") !== undefined || [...signatures, ...children].some(hasExample);
 }
 
-/** Exports with an example come first, because applications call them first. `defineObject` leads. */
+/**
+ * Sorts exports with an example first, because applications call them first. `defineObject` and constructors come
+ * before all others.
+ */
 function byImportance(a, b) {
   const rankOf = (model) =>
     model.name === "defineObject" || model.kind === Kind.Constructor ? 2 : Number(hasExample(model));
   return rankOf(b) - rankOf(a);
 }
 
-/** Headings are unique on their page, so an anchor stays the same when other exports come and go. */
+/**
+ * Returns the heading of an export or member. Headings are unique on their page, so an anchor stays the same when other
+ * exports come and go.
+ */
 function titleOf(model) {
   return isExport(model) ? `${KEYWORDS.get(model.kind)} ${model.name}` : `${model.parent.name}.${model.name}`;
 }
@@ -207,7 +216,10 @@ function removeInherited({ project }) {
   }
 }
 
-/** TypeDoc sees `@internal` only on declarations, not on a statement that exports them. */
+/**
+ * Removes exports whose `export` statement is marked `@internal`. TypeDoc sees `@internal` only on declarations, not on
+ * a statement that exports them.
+ */
 function removeInternalExports(context) {
   for (const module of context.project.children) {
     const isInternal = ({ parent }) => ts.getJSDocTags(parent.parent).some((tag) => tag.tagName.text === "internal");
@@ -218,7 +230,10 @@ function removeInternalExports(context) {
   }
 }
 
-/** The compiler fills in the defaults of type parameters, with which `ObjectDefinition` would take a whole line. */
+/**
+ * Hides type arguments that are probably defaults. The compiler fills in the defaults of type parameters, with which
+ * `ObjectDefinition` would take a whole line.
+ */
 function withoutDefaults(type) {
   const { typeArguments = [] } = type;
   const value = typeArguments.length > 4 ? [] : typeArguments.filter((argument) => `${argument}` !== "any");
@@ -282,7 +297,7 @@ app.converter.on(Converter.EVENT_CREATE_DECLARATION, (context, model) => {
 app.converter.on(Converter.EVENT_RESOLVE_BEGIN, removeInternalExports);
 app.converter.on(Converter.EVENT_RESOLVE_END, removeInherited);
 app.renderer.on(MarkdownPageEvent.END, (page) => {
-  // Nothing links to the rows of tables.
+  // Remove the anchors of table rows, because nothing links to them.
   page.contents = page.contents.replaceAll(/<a id="[^"]*"><\/a> ?| +$/gm, "");
 });
 const project = await app.convert();

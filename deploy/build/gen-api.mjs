@@ -26,7 +26,8 @@ const ENTRIES = [
   ["drumline/react", "shared/web/react/index.d.ts"],
   ["drumline/server", "deploy/server/index.d.ts"],
   ["drumline/testing", "nodehost/testing.d.ts"],
-  // Last, because test/compat/api.ts compares the first export of a name, and `connect` is also that of objects.
+  // This entry comes last, because test/compat/api.ts compares the first export of each name, and `drumline/objects`
+  // also exports a `connect`.
   ["drumline/browser", "shared/web/browser/index.d.ts"],
 ];
 const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope;

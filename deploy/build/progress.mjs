@@ -4,7 +4,10 @@
  */
 import { closeSync, openSync, writeSync } from "node:fs";
 
-/** npm runs `prepare` twice. The second run has nothing to do, and should say nothing. */
+/**
+ * Nothing is printed during this first period. npm runs `prepare` twice, and the second run, which has nothing to do,
+ * should be silent.
+ */
 const QUIET_MS = 1_000;
 const EVERY_MS = 10_000;
 
@@ -16,7 +19,7 @@ export async function withProgress(work) {
   const seconds = () => Math.round((Date.now() - startMs) / 1_000);
   const say = (text) => {
     try {
-      // The line may have npm's spinner.
+      // Clear the line first, because it may show npm's spinner.
       writeSync(terminal, `\r\u001b[Kdrumline: ${text}\n`);
     } catch {
       // The terminal was closed.
