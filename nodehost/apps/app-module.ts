@@ -8,8 +8,8 @@ import { type App, missingMethods } from "../rsm/index.js";
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const CALLBACKS = ["whileLeader", "onHostStart"];
 /**
- * Returns the app that the module exports as `app`. DL_ERR_APP_INVALID names what is missing. Machines of the returned
- * app are checked when they are created.
+ * Returns the app that the module exports as `app`. DL_ERR_APP_INVALID names what is missing. The state machines of the
+ * returned app are checked when they are created.
  */
 export function appFromModule(namespace: unknown, file: string): App {
   const app = fieldOf(namespace, "app");
@@ -30,7 +30,9 @@ export function appFromModule(namespace: unknown, file: string): App {
   return { ...checkedApp(app, file), ...callbacksOf(app, file) };
 }
 
-/** The optional functions of the app, bound to it. Warns of a name that looks like a misspelling of one. */
+/**
+ * Returns the app's optional callbacks, bound to the app. Warns about a property that looks like a misspelled callback.
+ */
 function callbacksOf(app: App, file: string): object {
   for (const name of Object.keys(app)) {
     if (!/^(on|while)[A-Z]/.test(name) || CALLBACKS.includes(name)) continue;
@@ -74,7 +76,7 @@ function checkedApp(app: App, file: string): App {
   }
 }
 
-/** `appFromModule` has checked all fields before. */
+/** Only narrows the type. `appFromModule` has checked all fields before. */
 function isApp(value: object): value is App {
   return "name" in value && "kind" in value && "create" in value;
 }

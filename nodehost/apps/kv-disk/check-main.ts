@@ -23,7 +23,7 @@ class PairChecker implements RecordChecker {
       this.#metadata = decodeMetadata(value, FILE);
       return;
     }
-    // The checksum of a pair does not cover this byte.
+    // Check the key's prefix byte separately, because the checksum of a pair does not cover it.
     if (key[0] !== PAIR_RANGE_START[0]) throw new Error("a key belongs to no pair");
     const pair = decodePair(value, nameOf(key), FILE);
     this.#hash.add(pair.hash, pair.value.length);

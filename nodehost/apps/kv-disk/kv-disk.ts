@@ -1,6 +1,6 @@
 /**
  * The app `kv-disk`: a key-value map in LMDB with the commands, queries and answers of `kv`. Keys above
- * KV_DISK_KEY_BYTES_MAX bytes are answered with TooBig. It is also the example of an on-disk machine.
+ * KV_DISK_KEY_BYTES_MAX bytes are answered with TooBig. It is also the example of an on-disk state machine.
  *
  * A snapshot is u32 magic "KVD1", u64 index, then the format of kv-snapshot.ts, written from a read transaction.
  *
@@ -125,7 +125,10 @@ export class KvDisk implements OnDiskStateMachine {
     return this.#opened.flush();
   }
 
-  /** Not typed as TableView: the published declarations would then reach those of lmdb, which do not compile. */
+  /**
+   * Returns a `TableView`. The return type does not name it, because the published declarations would then import those
+   * of lmdb, which do not compile.
+   */
   prepareSnapshot(): { close(): void } {
     return this.#opened.view();
   }
@@ -181,7 +184,10 @@ export class KvDisk implements OnDiskStateMachine {
   }
 }
 
-/** Captured when the module loads, because an application may also patch the prototype. */
+/**
+ * The unpatched `update` method. It is captured when the module loads, because an application may also patch the
+ * prototype.
+ */
 const ORIGINAL_UPDATE = KvDisk.prototype.update;
 
 /** Decoded pairs that are not written yet, with copies of their values. */

@@ -26,7 +26,7 @@ export interface Pair {
   readonly hash: PairHash;
 }
 
-/** Totals of all pairs at an index. */
+/** The number of pairs and the sum of their hashes, at one log index. */
 export interface Sums {
   readonly index: number;
   readonly count: number;
@@ -77,7 +77,7 @@ export function encodeMetadata({ index, count, hash }: Sums, incomplete: boolean
   return bytes;
 }
 
-/** Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
+/** Decodes and verifies the metadata record. Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
 export function decodeMetadata(bytes: Buffer, file: string): TableMetadata {
   const version = bytes[0] ?? 0;
   if (version > METADATA_VERSION)

@@ -1,8 +1,9 @@
 /**
- * The pairs of one kv-disk machine in LMDB, and newer changes in memory. The changes are in layers, the newest one
- * last. The last layer takes changes. `flush` freezes it, writes all frozen layers in one transaction together with
- * their index, count and hash, and drops them when that is durable. So state and index become durable together, updates
- * do not wait for the disk, and a view of one moment consists of a read transaction and the layers of that moment.
+ * The pairs of one kv-disk state machine in LMDB, and newer changes in memory. The changes are in layers, the newest
+ * one last. The last layer receives new changes. `flush` freezes it, writes all frozen layers in one transaction
+ * together with their index, count and hash, and drops them when that is durable. So state and index become durable
+ * together, updates do not wait for the disk, and a point-in-time view consists of a read transaction and the layers
+ * that exist at that time.
  *
  * Layout, little-endian: key 0x00 = the metadata record (u8 version 2, u8 1 while a snapshot is being restored, f64
  * index, f64 count, u32 and u32 hash, u32 CRC of all that); key 0x01 and the pair's key = u32 and u32 hash of the pair,
@@ -79,7 +80,7 @@ export class PairTable implements KvPairs {
     this.#flushedIndex = sums.index;
   }
 
-  /** See table-open.ts. */
+  /** Opens and verifies the table in this directory; see table-open.ts. */
   static async open(directory: string, options?: OpenOptions, budget = new ChangeBudget()): Promise<PairTable> {
     return new PairTable(await openTable(directory, options), budget.open());
   }
@@ -111,7 +112,10 @@ export class PairTable implements KvPairs {
     );
   }
 
-  /** True if changes of this size use up the table's share of the host's budget. */
+  /**
+   * True if unwritten changes of this size use up the table's share of the memory that the host allows for such
+   * changes.
+   */
   exceedsBudget(heapBytes: number, pageBytes: number): boolean {
     return this.#account.weigh(heapBytes, pageBytes) >= 1;
   }
@@ -152,7 +156,7 @@ export class PairTable implements KvPairs {
     const newer = merged(this.#layers);
     const added = [...newer].flatMap(([key, pair]) => (pair === null || key < first ? [] : [key])).sort();
     let next = 0;
-    // LMDB refuses longer keys, and no pair has one.
+    // Truncate the start key, because LMDB rejects longer keys, and no pair has such a key.
     const start = keyOf(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
     for (const bytes of this.#db.getKeys({ start, end: PAIR_RANGE_END })) {
       const key = nameOf(bytes);
@@ -166,7 +170,10 @@ export class PairTable implements KvPairs {
     return this.#hash.text(this.#count);
   }
 
-  /** Call it after applying everything up to `index`. If it returns a promise, wait for it before applying more. */
+  /**
+   * Records that all entries up to `index` are applied, and starts a flush if the changes have grown too large. If it
+   * returns a promise, wait for that before applying more.
+   */
   applied(index: number): Promise<void> | undefined {
     this.#index = index;
     if (!this.isFull) return undefined;
@@ -176,7 +183,7 @@ export class PairTable implements KvPairs {
       this.flush().catch(() => {});
       return undefined;
     }
-    // A full disk must not fail the machine: the host stops accepting proposals by itself.
+    // A full disk must not fail the state machine: the host stops accepting proposals by itself.
     return busy.catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
   }
 
@@ -301,7 +308,10 @@ export class PairTable implements KvPairs {
     this.#flushedIndex = sums.index;
   }
 
-  /** Writes atomically; durable when it resolves. Writes within a batch have no promises of their own, hence `void`. */
+  /**
+   * Runs `change` as one transaction, and resolves when it is durable. Writes within a batch have no promises of their
+   * own, hence `void`.
+   */
   async #commit(change: () => void): Promise<void> {
     await this.#writer.commit(() => this.#db.batch(change));
     this.#committedBytes = this.usedBytes;
@@ -309,7 +319,7 @@ export class PairTable implements KvPairs {
   }
 }
 
-/** All pairs at one moment, for one iteration. */
+/** A point-in-time view of all pairs, which is meant to be iterated once. */
 export class TableView {
   readonly index: number;
   readonly count: number;
@@ -333,7 +343,10 @@ export class TableView {
     this.#newer = state.newer;
   }
 
-  /** Reads the file ahead while `read` iterates over `pairs`. `read` must await `pass` between its steps. */
+  /**
+   * Runs `read`, which iterates over `pairs`, while the LMDB file is prefetched. `read` must await `pass` between its
+   * steps, which tells the prefetcher how far the scan has got.
+   */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
     return withReadAhead(this.#table.file, (pass) => read(() => pass(this.#scanned)));
   }
@@ -356,7 +369,7 @@ export class TableView {
       if (pair !== null) count += 1;
       yield pair === null ? undefined : { key, value: pair.value };
     }
-    // The receiver would notice it, too, but could not tell whose data is damaged.
+    // The receiver of the snapshot would notice missing pairs too, but could not tell whose data is damaged.
     if (count !== this.count) throw corrupt(file, `pairs are missing: ${count} are there, ${this.count} should be`);
   }
 

@@ -18,7 +18,7 @@ import {
   type Sums,
 } from "./pair-codec.js";
 
-/** Bytes that are hashed between two turns of the event loop. */
+/** Number of bytes that are hashed before yielding to the event loop. */
 const SUM_BYTES = 1024 * 1024;
 
 /** A file up to this size can be read completely without delaying the start noticeably. */
@@ -38,7 +38,10 @@ export interface OpenTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | 
   close(): Promise<void>;
 }
 
-/** Removes the remains of an incomplete restore. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
+/**
+ * Opens and verifies a table, and clears it if a restore from a snapshot was interrupted. Rejects with
+ * DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION.
+ */
 export function openTable(directory: string, options?: OpenOptions): Promise<OpenTable> {
   const read = async (opened: CheckedLmdb): Promise<OpenTable> => {
     const isQuick = opened.bytes <= SMALL_BYTES && opened.isUnchecked?.() !== true;

@@ -193,7 +193,7 @@ function notKv(shardId: ShardId): never {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} runs another app, expected kv or kv-disk`);
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_PAYLOAD_TOO_BIG. */
+/** Converts a key to bytes, and checks its length. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_PAYLOAD_TOO_BIG. */
 function keyBytes(key: BytesInput): Uint8Array {
   const bytes = inputBytes(key, "key");
   if (bytes.length <= KV_KEY_BYTES_MAX) return bytes;

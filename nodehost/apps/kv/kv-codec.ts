@@ -10,8 +10,8 @@
  *   page     u8 1 if there are more keys, u8 1 if it has values, then per pair: u16 key length, key, and with values
  *            u32 value length, value
  *
- * The decoders of commands and queries never throw: they return undefined for invalid bytes, which the machine answers
- * with a result.
+ * The decoders of commands and queries never throw: they return undefined for invalid bytes, which the state machine
+ * answers with a result.
  */
 import { ByteReader, ByteWriter, putU64 } from "../../../shared/codec/bytes.js";
 
@@ -189,7 +189,7 @@ export function decodeKvNumber(bytes: Uint8Array): number {
 }
 
 export function encodeKvNumber(value: number): Uint8Array {
-  // A ByteWriter would allocate a buffer outside of the heap, for each command on each replica.
+  // Avoid ByteWriter, which would allocate a buffer outside of the heap for each command on each replica.
   const bytes = new Uint8Array(8);
   putU64(bytes, 0, value);
   return bytes;

@@ -48,7 +48,7 @@ export interface KvPairs extends KvReader {
   delete(key: string): boolean;
 }
 
-/** Keys longer than `keyBytesMax` are answered with TooBig. */
+/** Applies one encoded command to the pairs. Keys longer than `keyBytesMax` are answered with TooBig. */
 export function applyKvCommand(pairs: KvPairs, cmd: Uint8Array, keyBytesMax = Number.POSITIVE_INFINITY): Result {
   const command = decodeKvCommand(cmd);
   if (command === undefined) return MALFORMED;
@@ -109,7 +109,10 @@ function answer(pairs: KvReader, query: KvQuery): { found: boolean; bytes: Uint8
   }
 }
 
-/** With a prefix, this takes time proportional to the number of matching keys. */
+/**
+ * Counts the keys with this prefix. With a non-empty prefix, this takes time proportional to the number of matching
+ * keys.
+ */
 function count(pairs: KvReader, prefix: string): number {
   if (prefix === "") return pairs.size;
   let found = 0;
@@ -142,7 +145,10 @@ function compareFailed(found: string | undefined): Result {
   return { value: KvStatus.CompareFailed, data: byteValues(found) };
 }
 
-/** The result has its own buffer, not a slice of Node's shared pool. */
+/**
+ * Converts a string with one character per byte to bytes. The result has its own buffer, not a slice of Node's shared
+ * pool.
+ */
 function byteValues(text: string): Uint8Array {
   const bytes = Buffer.alloc(text.length);
   bytes.write(text, "latin1");

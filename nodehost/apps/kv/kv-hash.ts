@@ -1,11 +1,12 @@
 /**
  * A hash of a key-value state that does not depend on the order of the pairs, and costs only what an update touches.
- * Each pair has two 32-bit lanes, fed byte by byte, so an append feeds only the new bytes. The hash is the sum of the
- * mixed lanes of all pairs. Not cryptographic: it detects replicas that differ, not forgery.
+ * Each pair has two 32-bit running hashes (the "lanes"), which are fed byte by byte, so an append feeds only the new
+ * bytes. The hash is the sum of the mixed lanes of all pairs. Not cryptographic: it detects replicas that differ, not
+ * forgery.
  */
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 
-/** The lanes are int32, which the JavaScript engine stores as small integers. */
+/** The two running hashes of one pair. They are int32, which the JavaScript engine stores as small integers. */
 export interface PairHash {
   readonly a: number;
   readonly b: number;
@@ -13,7 +14,7 @@ export interface PairHash {
 
 const START: PairHash = { a: 0x811c9dc5 | 0, b: 0x9747b28c | 0 };
 
-/** Lanes of a pair with this key and an empty value. `key` has one byte per character. */
+/** Returns the hash of a pair with this key and an empty value. `key` has one byte per character. */
 export function startPair(key: string): PairHash {
   let { a, b } = START;
   for (let i = 0; i < key.length; i++) {
@@ -37,7 +38,7 @@ export function feedPair(hash: PairHash, value: Uint8Array): PairHash {
   return { a, b };
 }
 
-/** The sum over all pairs. */
+/** The hash of a whole state: the sum of the hashes of all pairs. */
 export class StateHash {
   #a: number;
   #b: number;

@@ -1,7 +1,7 @@
 /**
  * The snapshot format of kv, version 1: u32 magic "KVS1", u64 pairs, text hash; then each pair: u16 key length, u32
- * value length, key, value, in any order. Written in small slices, each of which awaits the sink. Reading accepts
- * chunks of any size, and verifies count and hash at the end.
+ * value length, key, value, in any order. It is written in small batches, and the sink is awaited after each. Reading
+ * accepts chunks of any size, and verifies count and hash at the end.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
@@ -10,20 +10,22 @@ import type { KvStore } from "./kv-store.js";
 
 const MAGIC = 0x3153564b;
 const PAIR_HEADER_BYTES = 6;
-/** Maximum number of steps between two awaits, which takes well below 10 ms. */
+/**
+ * Maximum number of pairs that are visited between two awaits while a snapshot is saved. That takes well below 10 ms.
+ */
 export const KV_SLICE_STEPS = 1024;
 export const KV_SLICE_BYTES = 64 * 1024;
 /**
- * Awaiting a sink that only fills a buffer does not yield to the event loop, so `giveWay` is called after this many
- * slices.
+ * Awaiting a sink that only fills a buffer does not yield to the event loop, so the option `giveWay` is awaited after
+ * this many batches.
  */
 const SLICES_PER_TURN = 8;
 
 export interface KvSaveOptions {
   readonly signal: AbortSignal;
-  /** Resolves after one turn of the event loop. If undefined, only awaiting the sink yields. */
+  /** Yields to the event loop. If undefined, the only pauses are those of awaiting the sink. */
   readonly giveWay: (() => Promise<void>) | undefined;
-  /** False ends the save, because a newer view has replaced this one. */
+  /** Returns false if a newer view of the store has replaced the view being saved, which aborts the save. */
   readonly isOpen: () => boolean;
 }
 
@@ -32,7 +34,8 @@ export interface KvSnapshotView {
   readonly count: number;
   readonly hash: string;
   /**
-   * Each pair once. A step without a pair yields undefined, so that the caller can limit its work by counting steps.
+   * Yields each pair once. A step without a pair yields undefined, so that the caller can limit its work by counting
+   * steps.
    */
   pairs(): Iterable<{ readonly key: string; readonly value: string } | undefined>;
 }
@@ -78,7 +81,7 @@ class Slice {
     return this.#length >= KV_SLICE_BYTES;
   }
 
-  /** There is always space for one header. */
+  /** Writes the lengths of a pair's key and value. The buffer always has space for one such header. */
   pairHeader(keyLength: number, valueLength: number): void {
     this.#bytes.writeUInt16LE(keyLength, this.#length);
     this.#bytes.writeUInt32LE(valueLength, this.#length + 2);
@@ -107,7 +110,7 @@ class Slice {
   }
 }
 
-/** Throws MalformedError if the stream is not a complete snapshot. */
+/** Reads a snapshot into `store`. Throws MalformedError if the stream is not a complete snapshot. */
 export async function readKvSnapshot(
   store: KvStore,
   source: SnapshotSource,

@@ -1,10 +1,11 @@
 /**
- * The pairs of one kv machine with their hash, and a view for snapshots that stays constant while the pairs change.
+ * The pairs of one kv state machine with their hash, and a view for snapshots that stays constant while the pairs
+ * change.
  *
- * Opening a view copies nothing. While it is open, the first change of a pair that the view has not returned yet keeps
- * the old pair. The view returns the unchanged pairs, then the old ones.
- * Invariant: a view returns exactly the pairs that existed when it was opened, each once.
- * Keys and values are strings with one byte per character, which need several times less memory than small byte arrays.
+ * Opening a view copies nothing. While it is open, the first change of a pair that the view has not returned yet saves
+ * the old pair for the view. The view returns the unchanged pairs, then the old ones. Invariant: a view returns exactly
+ * the pairs that existed when it was opened, each once. Keys and values are strings with one byte per character, which
+ * need several times less memory than small byte arrays.
  */
 import { assert } from "../../../shared/assert.js";
 import { SortedKeys } from "../../../shared/sorted-keys.js";
@@ -131,7 +132,10 @@ export class KvView {
     return this.#kept.size;
   }
 
-  /** Call it before a pair is replaced, added (`old` is undefined) or deleted. */
+  /**
+   * Saves the old pair if the view still needs it. Call it before a pair is replaced, added (`old` is undefined) or
+   * deleted.
+   */
   keep(key: string, old: KvPair | undefined): void {
     if (old?.seenBy === this.#number || this.#kept.has(key)) return;
     this.#kept.set(key, old);

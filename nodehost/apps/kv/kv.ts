@@ -14,9 +14,12 @@ import { answerKvQuery, applyKvCommand, kvCharacters } from "./kv-commands.js";
 import { KV_SLICE_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvView } from "./kv-store.js";
 
-/** Options of the machines of kv and kv-disk. */
+/** Options of the state machines of `kv` and `kv-disk`. */
 export interface KvOptions {
-  /** Awaited now and then while a snapshot is saved or restored. Not needed on a NodeHost, which paces snapshots. */
+  /**
+   * A function that yields to the event loop, and is awaited periodically while a snapshot is saved or restored. Not
+   * needed on a NodeHost, which paces snapshots.
+   */
   readonly giveWay?: () => Promise<void>;
 }
 
@@ -76,7 +79,10 @@ export class KvMachine implements ConcurrentStateMachine {
     return this.#replayBytes;
   }
 
-  /** A command that replaces a value with one of the same or a smaller size also counts as deleting. */
+  /**
+   * True if the command cannot make the state larger. A command that replaces a value with one of the same or a smaller
+   * size also counts as deleting.
+   */
   [ONLY_DELETES](cmd: Uint8Array): boolean {
     const command = decodeKvCommand(cmd);
     if (command === undefined || command.op === "delete") return true;
