@@ -7,7 +7,9 @@ import { awaitParent } from "../../shared/instances/index.js";
 import { createInstance } from "./instance.js";
 import { type RunningInstance, START } from "./start-instances.js";
 
-/** Time to move leaderships away, so that clients wait for a round trip and not for an election. */
+/**
+ * Timeout for transferring leaderships at shutdown, so that clients wait only for a round trip and not for an election.
+ */
 const DRAIN_MS = 5_000;
 
 function stopRequested(): Promise<void> {

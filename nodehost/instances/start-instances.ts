@@ -11,7 +11,10 @@ export const START = "start";
 const COUNT_MAX = 256;
 const PROGRAM = new URL("./program.js", import.meta.url);
 const CLOSE_MS = 60_000;
-/** Timers of the environment do not keep the process alive, so this one does while no instance runs. */
+/**
+ * Interval of a dummy timer that keeps the process alive while no instance runs. The timers of `Env` do not keep it
+ * alive.
+ */
 const KEEP_ALIVE_MS = 2 ** 30;
 
 /** The module that `startInstances` runs, and in how many processes. */
