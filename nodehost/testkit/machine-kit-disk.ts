@@ -1,9 +1,9 @@
 /**
- * Conformance checks of on-disk machines: `open` returns the index of the state that the machine has; synced state
- * survives a restart and a crash; a recovery that a crash interrupts is either complete or repeated.
+ * Conformance checks of on-disk state machines: `open` returns the index of the state that the state machine has;
+ * synced state survives a restart and a crash; a recovery that a crash interrupts is either complete or repeated.
  *
- * Each state found is compared with that of a machine that applied the same entries one by one, then the remaining
- * commands are applied: results and hash must be equal.
+ * Each state found is compared with that of a state machine that applied the same entries one by one, then the
+ * remaining commands are applied: results and hash must be equal.
  */
 import { type KitDisk, type MachineDriver, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
@@ -11,7 +11,7 @@ import type { MachinePlace } from "../rsm/state-machine.js";
 export interface DiskCheckParts {
   readonly disk: KitDisk;
   readonly commands: readonly Uint8Array[];
-  /** Creates a machine and opens it. Throws unless `open` returns an index within the range. */
+  /** Creates a state machine and opens it. Throws unless `open` returns an index within the range. */
   readonly open: (
     place: MachinePlace,
     indexes: readonly [number, number],
@@ -93,7 +93,7 @@ export class DiskCheck {
     await source.machine.close();
     const place = await disk.place();
     const { machine } = await open(place, [0, 0]);
-    // Recovery must replace the whole state, so give the machine an earlier one first.
+    // Recovery must replace the whole state, so give the state machine an earlier one first.
     await machine.apply(0, few, 1);
     await machine.sync();
     await machine.recover(saved, 64, disk);
@@ -117,8 +117,8 @@ export class DiskCheck {
   }
 
   /**
-   * Opens the machine at `place`, compares its state with the expected one at its index, and applies the remaining
-   * commands.
+   * Opens the state machine at `place`, compares its state with the expected one at its index, and applies the
+   * remaining commands.
    */
   async #reopenAndContinue(
     check: CheckName,

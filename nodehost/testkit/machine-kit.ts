@@ -4,10 +4,10 @@
  * It finds: results or hashes that differ between two replicas, clock or randomness in `update`, command bytes kept
  * after the call, results that depend on batch boundaries, snapshots that lose or mix state or include updates made
  * after `prepareSnapshot`, recovery that depends on chunk boundaries, and use of a snapshot's external files after the
- * recovery. machine-kit-disk.ts adds the checks of on-disk machines. States are compared by `getHash`.
+ * recovery. machine-kit-disk.ts adds the checks of on-disk state machines. States are compared by `getHash`.
  *
- * Invariant: the check only does to a machine what a host can do, so a correct machine has no problems. For example, it
- * never recovers from a snapshot that is older than its state.
+ * Invariant: the check only does to a state machine what a host can do, so a correct state machine has no problems. For
+ * example, it never recovers from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputList } from "../../shared/input/input-bytes.js";
@@ -33,14 +33,14 @@ export interface MachineProblem {
   readonly message: string;
 }
 
-/** A snapshot of the reference after `at` commands. */
+/** A snapshot of the reference replica after `at` commands, with its state hash. */
 interface Moment {
   readonly at: number;
   readonly hash: string | undefined;
   readonly saved: Saved | undefined;
 }
 
-/** The results of all commands on the reference, and its hash after them. */
+/** The results of all commands on the reference replica, and its state hash after them. */
 interface Run {
   readonly results: readonly string[];
   readonly hash: string | undefined;
@@ -48,9 +48,12 @@ interface Run {
 
 /** After this time, `Date.now()` has certainly advanced. */
 const TICK_NS = 2_000_000n;
-/** Ends the wait for a tick under fake timers, which stop the clock. A real clock needs far fewer reads. */
+/** Limits the busy-wait for `TICK_NS` under fake timers, which stop the clock. A real clock needs far fewer reads. */
 const TICK_READS_MAX = 250_000;
-/** 400 days, 1 hour, 1 minute, 1 second and 1 millisecond: it changes every field of a Date. */
+/**
+ * How far the clock is shifted for the second run: 400 days, 1 hour, 1 minute, 1 second and 1 millisecond. That changes
+ * every field of a Date.
+ */
 const CLOCK_STEP_MS = 34_563_661_001;
 
 const NOWHERE: KitDisk = {
@@ -63,8 +66,9 @@ const NOWHERE: KitDisk = {
  * finds, or to an empty array. It needs no test runner. Without `getHash` it can compare only the results of commands,
  * and says so in a warning of the process.
  *
- * `commands` should contain every kind of command. On-disk machines and machines that add files to their snapshots need
- * a `disk` from `kitDirectories`; without it an on-disk machine is DL_ERR_INVALID_ARGUMENT.
+ * `commands` should contain every kind of command. On-disk state machines, and state machines that add files to their
+ * snapshots, need a `disk` from `kitDirectories`. Without it, the check of an on-disk state machine rejects with
+ * DL_ERR_INVALID_ARGUMENT.
  *
  * @example
  * ```ts
@@ -95,7 +99,7 @@ class Check {
   readonly #commands: readonly Uint8Array[];
   readonly #disk: KitDisk;
   #hasWarned = false;
-  /** How the methods of the machine differ from those of its kind. */
+  /** How the methods of the state machine differ from those of its kind. */
   #kindMismatch: string | undefined;
 
   constructor(app: App, commands: readonly Uint8Array[], disk: KitDisk) {
@@ -128,7 +132,8 @@ class Check {
     this.#warnIfHashIsConstant([emptyHash, middle.hash, end.hash]);
     await this.#checkSecondReplica(run, emptyHash);
     await this.#checkDates();
-    // A recovery into the state of the snapshot itself would pass even if it did nothing.
+    // Recover into a replica with fewer commands than the snapshot. If it already had the snapshot's state, a recovery
+    // that does nothing would pass.
     const few = Math.max(0, Math.min(3, half - 1));
     for (const chunkBytes of [1, 7]) await this.#recovered(middle, { after: few, chunkBytes }, run);
     await this.#recovered(middle, { after: 0, chunkBytes: 65_536 }, run);
@@ -152,8 +157,8 @@ class Check {
 
   /**
    * Checks whether the current time, read through `Date`, reaches the state or a result. That replaces the class
-   * `Date`, which can break a correct machine. So these two runs are compared only with each other, and differ only in
-   * their clocks.
+   * `Date`, which can break a correct state machine. So these two runs are compared only with each other, and differ
+   * only in their clocks.
    */
   async #checkDates(): Promise<void> {
     const first = await this.#runWithClock(0);
@@ -192,7 +197,7 @@ class Check {
 
   /** A second replica, with other batches at another time, must return the same results and hash. */
   async #checkSecondReplica({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
-    // No timer, because the caller's test may have replaced the timers.
+    // Busy-wait instead of using a timer, because the caller's test may have replaced the timers.
     const endNs = process.hrtime.bigint() + TICK_NS;
     for (let reads = 0; reads < TICK_READS_MAX && process.hrtime.bigint() < endNs; reads++);
     const twin = await this.#replica("determinism", 2);
@@ -312,7 +317,8 @@ class Check {
 }
 
 /**
- * Opens an on-disk machine and returns its index; throws unless that is in [from, to]. Returns 0 for other machines.
+ * Opens an on-disk state machine and returns its index; throws unless that is in [from, to]. Returns 0 for other state
+ * machines.
  */
 async function openAt(
   { machine: { kind, machine } }: MachineDriver,

@@ -1,7 +1,7 @@
 /** The random generator of tests and simulations. The same seed gives the same numbers everywhere. */
 import type { Random } from "../../shared/env/env.js";
 
-/** mulberry32: small, and random enough for simulations. */
+/** Returns a mulberry32 generator, which is small, and random enough for simulations. */
 export function seededRandom(seed: number): Random {
   let state = seed >>> 0;
   const next = (): number => {

@@ -15,7 +15,10 @@ export class Causes {
     if (source.kind === "call") this.#waiting.push({ ...source, thrown });
   };
 
-  /** Returns `error`. Without `call`, as for a watch or a `find`, its cause is the latest exception. */
+  /**
+   * Sets the `cause` of `error` to the exception that `call` threw, and returns `error`. Without `call`, as for a watch
+   * or a `find`, the latest exception is used.
+   */
   explain(error: unknown, call?: Called): unknown {
     if (!isOpError(error) || error.code !== "DL_ERR_COMMAND_FAILED") return error;
     const at = this.#waiting.findIndex(

@@ -1,6 +1,9 @@
 /** The result of `TestObjects.keys`: tests read it as an array, and code that was written for a client as a generator. */
 
-/** `begin` runs before the generator's first key. Its methods are not enumerable, so the array still equals a plain one. */
+/**
+ * Adds the methods of an async generator to the array. `begin` runs before the generator's first key. The methods are
+ * not enumerable, so the array still equals a plain one.
+ */
 export function keysAsArrayAndGenerator(keys: string[], begin: () => Promise<void>): readonly string[] {
   async function* read(): AsyncGenerator<string, void> {
     await begin();

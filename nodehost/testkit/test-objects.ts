@@ -114,9 +114,9 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #started = nextTurn();
   #nowMs: number;
   #number = 0;
-  /** Entries since the last call or step of time. */
+  /** Number of log entries written since the test's last call, or since the clock last advanced. */
   #entries = 0;
-  /** Work that was stopped at `ENTRIES_MAX`. */
+  /** Callbacks that were postponed because `ENTRIES_MAX` was reached. `#resume` runs them. */
   readonly #held: (() => void)[] = [];
 
   /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
@@ -242,7 +242,7 @@ export class TestObjects extends Administration implements FeedClient {
     const { idempotencyKey, signal } = checkObjectOptions(others);
     return handleOf(nameOf(definition), key, {
       call: async (call) => {
-        // One more await would let the calls of effects overtake this one.
+        // Do not use `#ready` here: one more await would let the calls of effects overtake this call.
         await this.#started;
         this.#checkOpen(signal);
         return await this.#settling({
@@ -257,7 +257,7 @@ export class TestObjects extends Administration implements FeedClient {
     });
   }
 
-  /** Rejects if no call may begin. */
+  /** Waits until the replica has started. Rejects if this client is closed, or `signal` has aborted. */
   async #ready(signal?: AbortSignal): Promise<void> {
     await this.#started;
     this.#checkOpen(signal);
@@ -269,7 +269,7 @@ export class TestObjects extends Administration implements FeedClient {
     if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
   }
 
-  /** Makes a call, and waits for the work that it causes. */
+  /** Makes a call, and waits for the messages and other tasks that it causes. */
   async #settling(call: ObjectCall): Promise<ObjectAnswer> {
     this.#resume();
     try {
@@ -428,7 +428,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   async #operate(call: ObjectCall): Promise<ObjectAnswer> {
     await this.#ready();
-    // After `retry`, the tasks run again.
+    // The operation `amend` implements `retry`, so wait for the tasks that then run again.
     if (call.name === "amend") return await this.#settling(call);
     const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
     return runOnHost(host, call) ?? (await this.#replica.calls.call(call, {}));
@@ -450,7 +450,7 @@ export class TestObjects extends Administration implements FeedClient {
     for (const call of this.#held.splice(0)) queueMicrotask(call);
   }
 
-  /** Resolves when all work has ended. Rejects if it was stopped. */
+  /** Resolves when all pending commands and tasks have run. Rejects if they were stopped as an endless loop. */
   async #settled(): Promise<void> {
     await nextTurn();
     this.#causes.clear();
@@ -462,10 +462,14 @@ export class TestObjects extends Administration implements FeedClient {
     throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: ${remedy}`, { outcome: "unknown" });
   }
 
-  /** All work runs in microtasks, so it has ended at the next turn of the event loop. */
+  /**
+   * Returns the simulated host on which the replica runs. It schedules everything as microtasks, so all of it has
+   * finished at the next iteration of the event loop.
+   */
   #port(): ReplicaPort {
     const soon = (call: () => void): TimerHandle => {
-      // No timer interrupts microtasks, not even the time limit of the test runner.
+      // Stop an endless loop by counting entries, because no timer interrupts microtasks, not even the test runner's
+      // timeout.
       if (this.#entries < ENTRIES_MAX) queueMicrotask(call);
       else this.#held.push(call);
       return NO_TIMER;
@@ -507,7 +511,7 @@ export class TestObjects extends Administration implements FeedClient {
   ): AsyncGenerator<WatchedValue<unknown>> {
     for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true; ) {
       const value = query(this.#machine);
-      // The wait rejects when the reader leaves.
+      // Wait for the next change. The wait rejects when `signal` aborts, which ends the loop.
       if (value === UNCHANGED || Buffer.compare(value, last) === 0) {
         await once(this.#changes, "change", { signal }).catch(() => {});
         continue;

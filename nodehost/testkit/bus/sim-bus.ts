@@ -178,7 +178,10 @@ export class SimBroker {
     } else endpoint.subscriptions.set(sid, pattern);
   }
 
-  /** The broker's own answers keep their order, and are lost only with the connection. */
+  /**
+   * Delivers a reply of the broker itself to a bus. Such replies keep their order, and are lost only with the
+   * connection.
+   */
   #answer(endpoint: SimEndpoint, hand: () => void): void {
     const { epoch } = endpoint;
     this.#env.timers.after(0, () => {
@@ -302,7 +305,8 @@ export class SimBroker {
   }
 
   /**
-   * Only draws a random number if the rate is above 0. So disabling a fault does not change the other random decisions.
+   * Returns true with this probability. It only draws a random number if the rate is above 0. So disabling a fault does
+   * not change the other random decisions.
    */
   #chance(rate: number): boolean {
     return rate > 0 && this.#env.random.next() < rate;

@@ -27,8 +27,11 @@ export interface SimOperation {
 }
 
 /**
- * EIO, ENOSPC: rejected without effect. EIOAfter: rejected with EIO, but its effect is visible. stuck: begun, never
- * settles. stop: begun, and then the whole machine stops.
+ * A fault to inject into a disk operation.
+ * - EIO, ENOSPC: the operation is rejected without effect.
+ * - EIOAfter: it is rejected with EIO, but its effect is visible.
+ * - stuck: it begins, and never settles.
+ * - stop: it begins, and then the whole simulated machine stops.
  */
 export type SimFault = "EIO" | "EIOAfter" | "ENOSPC" | "stuck" | "stop";
 
@@ -52,7 +55,7 @@ export class SimDisk implements Files {
   #usedBlocks = 0;
   #stopped = false;
   #onStop: (() => void) | undefined;
-  /** Called before every operation. */
+  /** Called before every operation. It may return a fault to inject into that operation. */
   fault: ((operation: SimOperation) => SimFault | undefined) | undefined;
   /** May be changed at any time, to fill or enlarge the disk. */
   capacityBytes: number;
@@ -306,7 +309,10 @@ export class SimDisk implements Files {
     };
   }
 
-  /** `begin` takes effect immediately, and returns the function that runs when the operation settles. */
+  /**
+   * Runs one disk operation, with its injected fault and latency. `begin` takes effect immediately, and returns the
+   * function that runs when the operation settles.
+   */
   #run<T>(kind: SimOperationKind, path: string, begin: () => () => T, extraMs = 0): Promise<T> {
     this.#operations += 1;
     const operation = { kind, path, number: this.#operations };

@@ -57,7 +57,10 @@ export class SimFile {
     return Math.max(0, end - position);
   }
 
-  /** Changes what reads see. Becomes durable by `makeDurable` with at least this mark. */
+  /**
+   * Writes bytes, which reads see immediately. `mark` is the write's sequence number: the write becomes durable when
+   * `makeDurable` is called with at least this number.
+   */
   write(bytes: Uint8Array, position: number, mark: number): void {
     // Whole blocks share this copy, because the content of a block is never modified in place.
     const copy = new Uint8Array(bytes);
@@ -80,7 +83,10 @@ export class SimFile {
     this.size = size;
   }
 
-  /** Makes the file size and the writes up to `mark` durable. With `range`, only blocks that overlap it. */
+  /**
+   * Makes the file size and the writes with sequence numbers up to `mark` durable. With `range`, only blocks that
+   * overlap it.
+   */
   makeDurable(mark: number, range?: { readonly position: number; readonly length: number }): void {
     for (const number of [...this.#dirty]) {
       const begin = number * SIM_BLOCK_BYTES;
@@ -214,7 +220,7 @@ export class SimDirectory {
   }
 }
 
-/** One change of names, which is kept or lost as a whole. */
+/** A creation, rename or removal of a directory entry, which a crash keeps or loses as a whole. */
 export interface NameChange {
   /** A sync of this directory makes the change durable. */
   readonly home: SimDirectory;

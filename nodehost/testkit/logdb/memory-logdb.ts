@@ -160,7 +160,7 @@ class MemoryLogDb implements LogDb {
     return head === undefined || this.#options.env === undefined ? 0 : this.#options.env.now() - head.sinceMs;
   }
 
-  /** There is no disk space to return. */
+  /** Does nothing, because a log in memory has no disk space to release. */
   async returnDisk(): Promise<void> {
     if (this.#fatal !== undefined) throw this.#fatal;
   }

@@ -18,7 +18,10 @@ export class SimLine {
     this.#network = network;
   }
 
-  /** `transmitMs`: time for which the data occupies a link of limited bandwidth. Later data waits behind it. */
+  /**
+   * Calls `arrive` after a random delay, in order with earlier data. `transmitMs` is the time for which the data
+   * occupies a link of limited bandwidth. Later data waits behind it.
+   */
   after(arrive: () => void, transmitMs = 0): void {
     const { env } = this.#network;
     const queuedMs = Math.max(0, this.#busyUntilMs - env.now()) + transmitMs;

@@ -51,12 +51,12 @@ export class SimLink {
     if (this.#state === "open") this.#waiting.push(pulse);
   }
 
-  /** Hello of the peer, while the connection is open. */
+  /** The peer's handshake message, while the connection is open. */
   get hello(): Hello | undefined {
     return this.#state === "open" ? this.#remote?.core.hello() : undefined;
   }
 
-  /** See Transport.beat. */
+  /** Makes the next flush send a frame even if there are no messages; see `Transport.beat`. */
   beat(): void {
     if (this.#state === "idle") this.#connect();
     this.#beatDue = this.#state !== "idle";

@@ -40,7 +40,7 @@ export function meet(
   return undefined;
 }
 
-/** The hello of a host as the peer decodes it. */
+/** Returns a host's handshake message as the peer would decode it. */
 export function overTheWire(of: SimStation, lane: Lane): Hello {
   const w = new ByteWriter();
   writeHello(w, { hello: of.core.hello(), lane }, of.core.env.crc32);

@@ -11,7 +11,7 @@ import type { TcpTransportOptions } from "../../transport/tcp-transport.js";
 import { SimTransport } from "./sim-transport.js";
 import { SimWorld } from "./sim-world.js";
 
-/** As for TCP. `env` may be the host's own one, with a skewed clock. */
+/** The same options as for the TCP transport. `env` may be specific to the host, for example with a skewed clock. */
 export type SimTransportOptions = Omit<TcpTransportOptions, "env"> & { readonly env?: Env };
 
 /** A simulated network that can delay, drop and block messages. */

@@ -88,7 +88,7 @@ export class SimTransport implements Transport, SimStation {
     for (const link of this.#links.values()) link.flush();
   }
 
-  /** Delivers data of the message lane from a peer. Returns the error if the data was refused. */
+  /** Delivers data from a peer's message connection. Returns the error if the data was refused. */
   deliver(from: Hello, bytes: Uint8Array): OpError | undefined {
     const { core } = this;
     if (core.closed) return undefined;
@@ -191,7 +191,9 @@ export class SimTransport implements Transport, SimStation {
     return end;
   }
 
-  /** Throws an OpError to refuse. Reserves a slot if the lane is for snapshots. */
+  /**
+   * Checks a connecting peer, and throws an OpError to refuse it. Reserves a slot if the connection is for a snapshot.
+   */
   admit(peer: Hello, lane: Lane): void {
     this.core.admit(peer);
     if (lane !== Lane.Snapshot) return;

@@ -12,9 +12,9 @@ import type { PipeEnd } from "./sim-pipe.js";
 export interface SimKnobs {
   /** Probability that the data of one flush to one peer is lost. */
   dropRate: number;
-  /** Probability that it arrives twice, the second time out of order. */
+  /** Probability that the data of one flush arrives twice, the second time out of order. */
   duplicateRate: number;
-  /** Probability that later data overtakes it. */
+  /** Probability that later data overtakes the data of one flush. */
   reorderRate: number;
   /** Probability that each message of a flush is sent on its own, and so lost or duplicated independently. */
   splitRate: number;
@@ -27,7 +27,7 @@ export interface SimNetworkOptions {
   /** Virtual time, timers and randomness. */
   readonly env: Env;
   readonly knobs?: Partial<SimKnobs>;
-  /** Called for all data delivered on the message lane, for traces. */
+  /** Called for all data delivered on message connections (not snapshots), for traces. */
   readonly onDelivery?: (from: string, to: string, bytes: Uint8Array) => void;
 }
 
@@ -35,13 +35,15 @@ export interface SimNetworkOptions {
 export interface SimStation {
   readonly core: TransportCore;
   readonly address: string;
-  /** Throws an OpError to refuse. Reserves a slot if the lane is for snapshots. */
+  /**
+   * Checks a connecting peer, and throws an OpError to refuse it. Reserves a slot if the connection is for a snapshot.
+   */
   admit(peer: Hello, lane: Lane): void;
   freeSnapshotSlot(): void;
   /** Called when a peer was accepted. */
   greeted(peer: Hello): void;
   peerClosed(remote: SimStation): void;
-  /** Delivers data of the message lane from a peer. Returns the error if the data was refused. */
+  /** Delivers data from a peer's message connection. Returns the error if the data was refused. */
   deliver(from: Hello, bytes: Uint8Array): OpError | undefined;
   /** Returns the receiving end of a snapshot stream that both sides have accepted. */
   acceptStream(from: Hello, far: PipeEnd): PipeEnd;

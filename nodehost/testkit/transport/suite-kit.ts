@@ -96,7 +96,7 @@ export function sampleMessages(): WireMessage[] {
   ];
 }
 
-/** One pulse of each form. */
+/** Returns one sample of each kind of `HostPulse`, the heartbeat between two hosts. */
 export function samplePulses(): HostPulse[] {
   const sums = Uint32Array.from({ length: 2 * PULSE_GROUPS }, (_, i) => i * 0x01000193);
   const row = { shardId: 5, term: 3, leaderId: 1, memberId: 2 };
@@ -138,7 +138,7 @@ export class Recorder implements TransportHandler {
   /** Frames without messages. */
   readonly beats: { readonly from: Hello; readonly durableSequence: number }[] = [];
   readonly refused: { readonly peer: Target; readonly code: string; readonly byPeer: boolean }[] = [];
-  /** Throw here to refuse a peer. */
+  /** Called with each peer's handshake message. Throw here to refuse the peer. */
   judge: (hello: Hello) => void = () => {};
   store: Store = async (_from, _header, chunks) => {
     for await (const _ of chunks);

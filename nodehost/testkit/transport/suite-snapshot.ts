@@ -1,4 +1,4 @@
-/** Tests of the snapshot lane that every transport must pass. */
+/** Tests of snapshot transfers that every transport must pass. */
 import assert from "node:assert/strict";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { SnapshotHeader } from "../../transport/port.js";
