@@ -40,8 +40,8 @@ export interface DiskMeasurement {
 }
 
 /**
- * Depends on the 99th percentile of the write time: up to 5 ms "good", 25 "usable", 125 "slow", above that
- * "unsuitable". "implausible": too fast to be durable.
+ * The rating of a disk, by the 99th percentile of its write latency: "good" up to 5 ms, "usable" up to 25 ms, "slow" up
+ * to 125 ms, and "unsuitable" above that. "implausible" means that writes are too fast to be durable.
  */
 export type DiskVerdict = "good" | "usable" | "slow" | "unsuitable" | "implausible";
 
@@ -54,7 +54,10 @@ export interface CheckDiskReport {
   readonly advice: string;
 }
 
-/** DL_ERR_INVALID_ARGUMENT if the directory does not exist, DL_ERR_DISK_FULL, DL_ERR_STORAGE_FAILED. */
+/**
+ * Measures the latency of durable writes in a directory. Rejects with DL_ERR_INVALID_ARGUMENT if the directory does not
+ * exist, and with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED.
+ */
 export async function checkDisk(options: CheckDiskOptions): Promise<CheckDiskReport> {
   const { directory, forMs = 4_000, progress = () => {} } = options;
   if (!(forMs >= 200)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `forMs is ${forMs}, expected at least 200`);
@@ -126,7 +129,7 @@ async function measure(
   };
 }
 
-/** Exported for its test. */
+/** Rates a disk by its measurements, and gives advice. Exported for its test. */
 export function judge(measurements: readonly DiskMeasurement[]): Pick<CheckDiskReport, "verdict" | "advice"> {
   const p50Ms = Math.max(...measurements.map((m) => m.p50Ms));
   const p99Ms = Math.max(...measurements.map((m) => m.p99Ms));

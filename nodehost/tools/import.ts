@@ -31,8 +31,9 @@ import { type DataOptions, withData, withTypedDiskErrors } from "./open-data.js"
 export interface ImportOptions extends DataOptions, ImportedReplica {}
 
 /**
+ * Creates a replica from an exported snapshot, in the data directory of a stopped host. Rejects with
  * DL_ERR_DIRECTORY_LOCKED (the host still runs), DL_ERR_INVALID_ARGUMENT (not an export, or invalid ids or members),
- * DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here: use `replace`), DL_ERR_LOGDB_CORRUPT, DL_ERR_DISK_FULL.
+ * DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here: use `replace`), DL_ERR_LOGDB_CORRUPT or DL_ERR_DISK_FULL.
  */
 export function importSnapshot(options: ImportOptions): Promise<ImportReport> {
   return withTypedDiskErrors(`import from ${options.from}`, () => importFrom(options));
@@ -74,7 +75,8 @@ async function makeHost(
   const { dataDir, files, env, members, replicaId } = options;
   const lock = await (options.lock ?? lockDirectory)(dataDir);
   try {
-    // Must precede the identity: an identity without a log directory means that the log was lost.
+    // Create the log directory before the identity file, because an identity without a log directory means that the log
+    // was lost.
     await files.makeDirectory(dataPaths(options).logDb);
     const target = members.get(replicaId) ?? "";
     await openIdentity(files, dataDir, { hostId: isUuid(target) ? target : undefined, deploymentId }, env);

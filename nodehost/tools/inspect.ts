@@ -51,7 +51,10 @@ export interface Inspection {
   readonly problems: readonly string[];
 }
 
-/** DL_ERR_DIRECTORY_LOCKED while the host runs; DL_ERR_INVALID_ARGUMENT if no host has used the directory. */
+/**
+ * Reads the data directory of a stopped host without changing it. Rejects with DL_ERR_DIRECTORY_LOCKED while the host
+ * runs, and with DL_ERR_INVALID_ARGUMENT if no host has used the directory.
+ */
 export function inspectData(options: DataOptions): Promise<Inspection> {
   return withTypedDiskErrors(`inspection of ${options.dataDir}`, () => inspect(options));
 }

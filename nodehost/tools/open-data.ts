@@ -43,8 +43,8 @@ export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T
 }
 
 /**
- * Opens the directory for `work`, and closes it afterwards. DL_ERR_DIRECTORY_LOCKED while the host runs,
- * DL_ERR_INVALID_ARGUMENT if no host has used the directory, or an error of opening the log, such as
+ * Opens the directory for `work`, and closes it afterwards. Rejects with DL_ERR_DIRECTORY_LOCKED while the host runs,
+ * with DL_ERR_INVALID_ARGUMENT if no host has used the directory, or with an error of opening the log, such as
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_DATA_LOST.
  */
 export async function withData<T>(options: DataOptions, work: (data: OpenData) => Promise<T>): Promise<T> {

@@ -4,8 +4,9 @@
  * the empty replicas were voters from the start, they could elect one of themselves. The other survivors become empty
  * replicas.
  *
- * Invariants: a directory changes by one append, and only while its log ends where its token says. A token is given
- * only for a readable log and snapshot, because other hosts delete their data in reliance on it.
+ * Invariants: a directory changes by one append, and only while its log ends where its token says. (A token is a string
+ * that describes the end of a survivor's log; see survivors.ts.) A token is issued only for a readable log and
+ * snapshot, because other hosts delete their data in reliance on it.
  */
 import { defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -183,8 +184,8 @@ function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, cr
 }
 
 /**
- * Replaces a survivor with an empty replica. The host deletes the old replica's snapshots and machine directory at its
- * next start.
+ * Replaces a survivor with an empty replica. The host deletes the old replica's snapshots and state machine directory
+ * at its next start.
  */
 function replacement(old: RecoveredReplica, replicaId: ReplicaId): LogUpdate[] {
   const { shardId } = old;

@@ -43,6 +43,7 @@ export interface ShrinkReport {
 }
 
 /**
+ * Makes the replica in a stopped host's data directory the only member of its shard. Rejects with
  * DL_ERR_DIRECTORY_LOCKED (the host still runs), DL_ERR_SHARD_NOT_FOUND, DL_ERR_LOGDB_CORRUPT (this replica is damaged:
  * use another one, or a backup), DL_ERR_REJECTED (a witness, a removed replica, or nothing to do), DL_ERR_DATA_STALE or
  * DL_ERR_HOST_CLONED (peers refused this directory permanently, so no replica starts there).

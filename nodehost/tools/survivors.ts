@@ -22,7 +22,7 @@ export interface Survivor {
   readonly votingIds: readonly ReplicaId[];
 }
 
-/** A token is valid for one shard of one deployment. */
+/** The shard and deployment for which a survivor's token is valid. The token's checksum covers both. */
 export interface TokenScope {
   readonly deploymentId: number;
   readonly shardId: ShardId;
@@ -55,7 +55,10 @@ export function parseToken(token: string, scope: TokenScope): Survivor {
   throw invalid(`survivors has ${JSON.stringify(token)}, expected ${expected}`);
 }
 
-/** `wanted` lists the future members, with the survivors under their current ids. */
+/**
+ * Chooses the survivor with the most complete log, and assigns new ids to the others. `wanted` lists the future
+ * members, with the survivors under their current ids.
+ */
 export function planMembership(survivors: readonly Survivor[], wanted: ReadonlyMap<ReplicaId, Target>): MembershipPlan {
   const [source, ...others] = [...survivors].sort(
     (a, b) =>
