@@ -1,8 +1,8 @@
 /**
  * Calls between two threads in both directions, with cancellation.
  *
- * Invariants: calls are served in their order, each up to its first `await` when its message arrives. Every call ends:
- * with an answer, with an error, or by `end`, after which new calls fail.
+ * Invariants: calls are served in order: when a call's message arrives, its handler runs synchronously up to its first
+ * `await`. Every call ends: with an answer, with an error, or by `end`, after which new calls fail.
  */
 import { type Answer, packThrown, type Thrown, unpackThrown } from "./protocol.js";
 

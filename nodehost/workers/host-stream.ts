@@ -1,6 +1,6 @@
 /**
- * The host's end of a snapshot that a machine in a worker thread saves or recovers from. Passes the machine's requests
- * to the sink, the files or the source of the engine.
+ * The host's end of a snapshot that a state machine in a worker thread saves or recovers from. Passes the state
+ * machine's requests to the sink, the files or the source of the engine.
  */
 import type { SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/index.js";
 import { type Answer, ownBytes, type StreamRequest } from "./protocol.js";
@@ -21,7 +21,10 @@ export class HostStream {
     this.#chunks = ends.source?.[Symbol.asyncIterator]();
   }
 
-  /** Prefers the first error on the host's side to `error`, because the thread returns a copy with fewer details. */
+  /**
+   * Returns the first error that occurred on the host's side, or else `error`. The host's error is preferred because
+   * the thread returns a copy with fewer details.
+   */
   failureOr(error: unknown): unknown {
     return this.#failure === undefined ? error : this.#failure.error;
   }

@@ -1,9 +1,9 @@
 /**
- * One machine in a worker thread, driven by requests of the host.
+ * One state machine in a worker thread, driven by requests of the host.
  *
- * Invariants: an answer contains the results of about `workerAnswerMs` of work, and at least one result, so that a long
- * batch does not delay callers and the other machines of the thread. If an entry fails, the results before it are
- * returned first, and the error is returned for the next update.
+ * Invariants: the answer to an update contains the results of the entries that were applied in about `workerAnswerMs`,
+ * and at least one result, so that a long batch does not delay callers and the other state machines of the thread. If
+ * an entry fails, the results before it are returned first, and the error is returned for the next update.
  */
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -26,7 +26,7 @@ export interface HostedMachineParts {
 export class HostedMachine {
   readonly #parts: HostedMachineParts;
   readonly #prepared = new Map<number, unknown>();
-  /** Number of entries that a machine with batches is likely to apply within `workerAnswerMs`. */
+  /** Number of entries that a state machine with batches is likely to apply within `workerAnswerMs`. */
   #batchMax: number;
   #failure: { readonly error: unknown } | undefined;
 
@@ -39,7 +39,7 @@ export class HostedMachine {
     return this.#parts.machine.machine.getHash !== undefined;
   }
 
-  /** Calls the machine synchronously, up to its first `await`. */
+  /** Serves one request of the host. The state machine is called synchronously, before any `await`. */
   async serve(request: MachineRequest, signal: AbortSignal): Promise<Answer> {
     const { kind, machine } = this.#parts.machine;
     switch (request.to) {
@@ -97,7 +97,10 @@ export class HostedMachine {
     return results;
   }
 
-  /** Awaits nothing but the machine's own promises, so that a crash of the thread is attributed to this machine. */
+  /**
+   * Applies entries until `workerAnswerMs` have passed. It awaits nothing but the state machine's own promises, so that
+   * a crash of the thread is attributed to this state machine.
+   */
   async #updateInto(results: Result[], entries: readonly SmEntry[]): Promise<void> {
     const { now, onEntry } = this.#parts;
     const endMs = now() + LIMITS.workerAnswerMs;
@@ -106,7 +109,7 @@ export class HostedMachine {
       const some = entries.slice(results.length, results.length + this.#batchMax);
       const startMs = now();
       const answer = this.#updateSome(some);
-      // An asynchronous machine may wait once for the whole batch, so its time says nothing about a single entry.
+      // An asynchronous state machine may wait once for the whole batch, so its time says nothing about a single entry.
       if (!isPromise(answer)) this.#fitBatch((now() - startMs) / some.length);
       results.push(...checked(isPromise(answer) ? await answer : answer, some.length).map(copyResult));
     } while (results.length < entries.length && now() < endMs);

@@ -1,5 +1,5 @@
 /**
- * The entry point of a worker thread: loads the application's module, creates its machines, and passes the host's
+ * The entry point of a worker thread: loads the application's module, creates its state machines, and passes the host's
  * requests to them. Must not be imported.
  */
 import { parentPort, workerData } from "node:worker_threads";
@@ -41,7 +41,7 @@ function isMachine(made: { readonly kind: Machine["kind"]; readonly machine: unk
 
 function serveMachines(port: NonNullable<typeof parentPort>): void {
   const loading = loadFactory();
-  // Every request that creates a machine reports this error.
+  // Ignore a load error here, because every request that creates a state machine reports it.
   loading.catch(() => {});
   const machines = new Map<number, HostedMachine>();
   const create = async ({ machine: id, kind, shardId, replicaId, place }: CreateRequest): Promise<Answer> => {

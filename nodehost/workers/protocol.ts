@@ -1,9 +1,9 @@
 /**
- * Messages between a host and its machine threads, and the conversion of errors and bytes. Nothing is validated here,
- * because both ends belong to the same build.
+ * Messages between a host and the worker threads of its state machines, and the conversion of errors and bytes. Nothing
+ * is validated here, because both ends belong to the same build.
  *
- * Invariant: `bytes` of a request or an answer has a buffer of its own, which is transferred and so unusable
- * afterwards.
+ * Invariant: `bytes` of a request or an answer has a buffer of its own, which is transferred and so cannot be used by
+ * the sender afterwards.
  */
 
 import { detailOf, type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
@@ -13,17 +13,17 @@ import type { Machine, MachinePlace, SnapshotFileInfo } from "../rsm/index.js";
 
 /** Parameters of a new thread. */
 export interface ThreadSetup {
-  /** URL of the module that makes the machines, and the name of the factory that it exports. */
+  /** URL of the module that makes the state machines, and the name of the factory that it exports. */
   readonly module: string;
   readonly exportName: string;
   /**
-   * Shared memory, readable after the thread has died. Element 0 is the number of the machine whose code is running:
-   * negated during a read, and 0 if none is. Element 1 counts the entries of its batch that it has applied.
+   * Shared memory, readable after the thread has died. Element 0 is the number of the state machine whose code is
+   * running: negated during a read, and 0 if none is. Element 1 counts the entries of its batch that it has applied.
    */
   readonly running: Int32Array;
 }
 
-/** A request of the host to one machine. */
+/** A request of the host to one state machine. */
 export type MachineRequest = { readonly machine: number; readonly bytes?: Uint8Array } & (
   | {
       readonly to: "create";
@@ -40,7 +40,9 @@ export type MachineRequest = { readonly machine: number; readonly bytes?: Uint8A
   | { readonly to: "recover"; readonly stream: number; readonly files: readonly SnapshotFileInfo[] }
 );
 
-/** A request of a machine that saves or recovers its state to the host's end of that stream. */
+/**
+ * A request that a state machine sends to the host's end of a snapshot stream, while it saves or recovers its state.
+ */
 export type StreamRequest = { readonly stream: number; readonly bytes?: Uint8Array } & (
   | { readonly to: "write"; readonly bytes: Uint8Array }
   | { readonly to: "next" }
@@ -59,7 +61,8 @@ export type Thrown =
   | { readonly text: string };
 
 /**
- * An invalid result of a machine. Sent as text, so that the failure reads the same as that of a machine in the host.
+ * An invalid result of a state machine. Sent as text, so that the failure reads the same as for a state machine in the
+ * host's main thread.
  */
 export class InvalidResultError extends Error {}
 

@@ -1,6 +1,6 @@
 /**
  * Packs the entries or results of a batch into one byte array, because a message with one object per entry costs more
- * than most machines need to apply it. Layout, in the byte order of this machine: count, then for each item its number
+ * than most state machines need to apply it. Layout, in the platform's byte order: count, then for each item its number
  * (index or value) and the length of its bytes (−1 = none), all as doubles; then all bytes.
  */
 import { defined } from "../../shared/assert.js";
@@ -12,7 +12,7 @@ export function packEntries(entries: readonly SmEntry[]): Uint8Array {
   return pack(entries, (entry) => entry.index, commandOf);
 }
 
-/** Commands are views of `packed`. */
+/** The inverse of `packEntries`. The commands are views into `packed`, not copies. */
 export function unpackEntries(packed: Uint8Array): SmEntry[] {
   return unpack(packed, (index, cmd) => ({ index, cmd: defined(cmd, "a command") }));
 }
@@ -21,7 +21,7 @@ export function packResults(results: readonly Result[]): Uint8Array {
   return pack(results, (result) => result.value, dataOf);
 }
 
-/** `data` is copied, because each result may be kept for long. */
+/** The inverse of `packResults`. `data` is copied, because each result may be kept for a long time. */
 export function unpackResults(packed: Uint8Array): Result[] {
   return unpack(packed, (value, data) => (data === undefined ? { value } : { value, data: new Uint8Array(data) }));
 }

@@ -1,6 +1,6 @@
 /**
- * The host's proxy for a state machine in a worker thread. It has the interface of that kind of machine, and returns
- * every answer as a promise.
+ * The host's proxy for a state machine in a worker thread. It has the interface of that kind of state machine, and
+ * returns every answer as a promise.
  */
 import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
@@ -40,7 +40,7 @@ class Prepared {
   constructor(number: number, done: Promise<unknown>) {
     this.number = number;
     this.done = done;
-    // `saveSnapshot` reports this error.
+    // Ignore the error here, because `saveSnapshot` reports it.
     done.catch(() => {});
   }
 }
@@ -48,7 +48,7 @@ class Prepared {
 const NOTHING_PREPARED = 0;
 
 export class RemoteMachine {
-  /** Resolves when the machine is lost because another one killed the thread. */
+  /** Resolves if this state machine is lost because another state machine has crashed the thread that they share. */
   readonly lost: Promise<void>;
   readonly #thread: MachineThread;
   readonly #machine: number;
@@ -65,7 +65,9 @@ export class RemoteMachine {
     this.#machine = thread.enter(onLost);
   }
 
-  /** Rejects with DL_ERR_APP_INVALID, or with the error of the factory. */
+  /**
+   * Creates the state machine in a worker thread. Rejects with DL_ERR_APP_INVALID, or with the error of the factory.
+   */
   static async create(threads: MachineThreads, replica: RemoteReplica): Promise<RemoteMachine> {
     const remote = new RemoteMachine(threads.choose());
     try {
@@ -132,7 +134,7 @@ export class RemoteMachine {
     return this.#thread.call({ machine: this.#machine, to }, signal);
   }
 
-  /** DL_ERR_SYSTEM_BUSY if too many lookups wait for a busy thread. */
+  /** Runs a lookup in the thread. Rejects with DL_ERR_SYSTEM_BUSY if too many lookups are waiting for a busy thread. */
   async #lookup(query: unknown): Promise<unknown> {
     if (this.#lookups >= LIMITS.workerLookupsMax) throw new OpError("DL_ERR_SYSTEM_BUSY", "too many reads wait");
     this.#lookups += 1;
@@ -145,7 +147,7 @@ export class RemoteMachine {
   }
 
   readonly #update = async (entries: readonly SmEntry[]): Promise<readonly Result[]> => {
-    // The commands are valid during the call only, but the later requests need them too.
+    // Copy the commands. They are valid only during the call, but later requests to the thread need them too.
     const copies = unpackEntries(packEntries(entries));
     const results: Result[] = [];
     try {
@@ -158,8 +160,9 @@ export class RemoteMachine {
   };
 
   /**
-   * The thread answers after `workerAnswerMs`, or before an entry that fails. This copies the commands before it returns,
-   * because they are views that are valid during the call only.
+   * Applies a prefix of the entries, and resolves to their results. The thread stops after `workerAnswerMs`, or before
+   * an entry that fails. This copies the commands before it returns, because they are views that are valid during the
+   * call only.
    */
   async #updateSome(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const request = { machine: this.#machine, to: "update", bytes: packEntries(entries) } as const;
@@ -170,7 +173,10 @@ export class RemoteMachine {
     return unpackResults(defined(bytes, "packed results"));
   }
 
-  /** Requests are served in order, so the thread prepares the state before it applies later updates. */
+  /**
+   * Asks the thread to prepare a snapshot, without waiting. Requests are served in order, so the thread prepares the
+   * state before it applies later updates.
+   */
   #prepare(): Prepared {
     this.#prepared += 1;
     const request = { machine: this.#machine, to: "prepare", prepared: this.#prepared } as const;
@@ -205,7 +211,7 @@ export class RemoteMachine {
     try {
       await this.#ask("close");
     } catch (error) {
-      // The machine is gone with its thread.
+      // Ignore the error if the thread has exited, because the state machine is gone with it.
       if (!this.#thread.ended) throw error;
     } finally {
       await this.#thread.leave(this.#machine);

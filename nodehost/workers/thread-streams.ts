@@ -1,6 +1,6 @@
 /**
- * The thread's end of a snapshot stream between a machine and its host. Chunks have a limited size, and the next one is
- * sent only after the previous one is consumed: that is the backpressure.
+ * The thread's end of a snapshot stream between a state machine and its host. Chunks have a limited size, and the next
+ * one is sent only after the previous one is consumed: that is the backpressure.
  */
 import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -13,7 +13,7 @@ const NO_METADATA = new Uint8Array(0);
 /** Sends a request to the host's end of a stream. */
 export type AskHost = (request: StreamRequest) => Promise<Answer>;
 
-/** Collects small writes into chunks. Call `finish` after the machine has written everything. */
+/** Collects small writes into chunks. Call `finish` after the state machine has written everything. */
 export class ThreadSink implements SnapshotSink, SnapshotFiles {
   readonly #ask: AskHost;
   readonly #stream: number;
@@ -42,7 +42,7 @@ export class ThreadSink implements SnapshotSink, SnapshotFiles {
     await this.#ask({ to: "addFile", stream: this.#stream, fileId, path, metadata: ownBytes(metadata) });
   }
 
-  /** Sends the rest. Rejects if any write failed, even if the machine ignored the error. */
+  /** Sends the rest. Rejects if any write failed, even if the state machine ignored the error. */
   async finish(): Promise<void> {
     if (this.#used > 0) await this.#send();
     if (this.#failure !== undefined) throw this.#failure.error;

@@ -1,11 +1,12 @@
 /**
- * The worker threads of one module, and the machines in them. Each new machine gets a new thread until the maximum is
- * reached, then it joins the thread with the fewest machines.
+ * The worker threads of one module, and the state machines in them. Each new state machine gets a new thread until the
+ * maximum is reached, then it joins the thread with the fewest state machines.
  *
- * Invariants: a thread ends when its last machine leaves. If a thread dies, the host continues. The machine whose
- * update was running fails as if it had thrown, so that the same entry does not kill one thread after the other. The
- * other machines are lost, and their replicas start again. If no machine's code was running, all machines with an open
- * request fail, or all machines if there is none. A lookup that kills the thread fails only its caller.
+ * Invariants: a thread ends when its last state machine leaves. If a thread dies, the host continues. The state machine
+ * whose update was running fails as if it had thrown, so that the same entry does not kill one thread after the other.
+ * The other state machines are lost, and their replicas start again. If no state machine's code was running, all state
+ * machines with an open request fail, or all state machines if there is none. A lookup that kills the thread fails only
+ * its caller.
  */
 import { Worker } from "node:worker_threads";
 import { OpError } from "../../shared/errors.js";
@@ -36,7 +37,7 @@ export class MachineThreads {
     return this.#threads.size;
   }
 
-  /** Returns the thread for the next machine, which must enter it immediately. */
+  /** Returns the thread for the next state machine, which must call `enter` on it immediately. */
   choose(): MachineThread {
     const [emptiest] = [...this.#threads].sort((a, b) => a.size - b.size);
     if (emptiest !== undefined && this.#threads.size >= this.#options.threadsMax) return emptiest;
@@ -51,7 +52,7 @@ export class MachineThread {
   readonly #channel: Channel<MachineRequest, StreamRequest>;
   /** Shared with the thread, and readable after it has died; see `ThreadSetup.running`. */
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
-  /** The machines in this thread, with the callback for a lost machine. */
+  /** The state machines in this thread, with the callback for a lost state machine. */
   readonly #machines = new Map<number, () => void>();
   readonly #streams = new Map<number, HostStream>();
   readonly #onEnd: () => void;
@@ -79,36 +80,39 @@ export class MachineThread {
     return this.#ended;
   }
 
-  /** For the machine that killed the thread: number of entries of its last batch that it had applied. Otherwise 0. */
+  /**
+   * If this state machine has crashed the thread, returns how many entries of its last batch it had applied. Otherwise
+   * returns 0.
+   */
   appliedAtEnd(machine: number): number {
     const [running, applied = 0] = this.#running;
     return this.#ended && running === machine ? applied : 0;
   }
 
-  /** Number of machines in this thread. */
+  /** Number of state machines in this thread. */
   get size(): number {
     return this.#machines.size;
   }
 
-  /** Adds a machine and returns its number. */
+  /** Adds a state machine and returns its number. */
   enter(onLost: () => void): number {
     this.#ids += 1;
     this.#machines.set(this.#ids, onLost);
     return this.#ids;
   }
 
-  /** Removes a machine. If it is the last one, terminates the thread and waits for its exit. */
+  /** Removes a state machine. If it is the last one, terminates the thread and waits for its exit. */
   async leave(machine: number): Promise<void> {
     this.#machines.delete(machine);
     if (this.#machines.size > 0 || this.#ended) return;
     this.#ended = true;
     this.#onEnd();
-    // Lookups may still be running.
+    // Fail the open calls, because lookups may still be running.
     this.#channel.end(() => new OpError("DL_ERR_SHARD_CLOSED", undefined, { outcome: "rejected" }));
     await this.#worker.terminate();
   }
 
-  /** The thread keeps the process alive only while a call is open. */
+  /** Sends a request to the thread. The thread keeps the process alive only while a call is open. */
   async call(request: MachineRequest, signal?: AbortSignal): Promise<Answer> {
     if (this.#calls === 0) this.#worker.ref();
     this.#calls += 1;
@@ -152,7 +156,7 @@ export class MachineThread {
     for (const [machine, onLost] of this.#machines) if (!failed.has(machine)) onLost();
   }
 
-  /** The machines that killed the thread, or may have. */
+  /** The state machines that killed the thread, or may have. */
   #failed(): ReadonlySet<number> {
     const [running = 0] = this.#running;
     if (running !== 0) return new Set(running > 0 ? [running] : []);

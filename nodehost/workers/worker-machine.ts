@@ -1,6 +1,6 @@
 /**
  * Runs state machines in worker threads, so that long computations do not block the host. `workerMachine` returns a
- * factory that can be used wherever the machine's own factory could.
+ * factory that can be used wherever the state machine's own factory could.
  */
 import { availableParallelism } from "node:os";
 import { OpError } from "../../shared/errors.js";
@@ -13,17 +13,19 @@ import type {
 import { RemoteMachine } from "./remote-machine.js";
 import { MachineThreads } from "./threads.js";
 
-/** How machines run in worker threads. */
+/** How state machines run in worker threads. */
 export interface WorkerMachineOptions<Kind extends Machine["kind"] = Machine["kind"]> {
   /** Kind of machine that the factory makes: StateMachine (default), ConcurrentStateMachine or OnDiskStateMachine. */
   readonly kind?: Kind;
   /** Name of the exported factory in the module. Default "create". */
   readonly exportName?: string;
-  /** Maximum number of threads, shared by all machines. Default: one less than the number of cores, at least one. */
+  /**
+   * Maximum number of threads, shared by all state machines. Default: one less than the number of cores, at least one.
+   */
   readonly threads?: number;
   /**
-   * Heap size of each thread, in MiB. Default: Node's. A machine that exceeds it ends its thread, not the host. In a
-   * process with `--max-old-space-size`, every thread gets that size instead.
+   * Heap size of each thread, in MiB. Default: Node's. A state machine that exceeds it ends its thread, not the host.
+   * In a process with `--max-old-space-size`, every thread gets that size instead.
    */
   readonly heapMiB?: number;
 }
@@ -31,8 +33,8 @@ export interface WorkerMachineOptions<Kind extends Machine["kind"] = Machine["ki
 const NO_PLACE = { dataDir: "" };
 
 /**
- * Returns a factory of machines that run in worker threads. `module` exports the factory that makes them there, with
- * the contract of a machine in the host's thread; queries and their answers are cloned. Call this once per module,
+ * Returns a factory of state machines that run in worker threads. `module` exports the factory that makes them there,
+ * with the same contract as in the host's main thread. Queries and their answers are cloned. Call this once per module,
  * because each returned factory has threads of its own. Throws DL_ERR_INVALID_CONFIG. Starting a replica fails with
  * DL_ERR_APP_INVALID if the module cannot be loaded or has no such factory.
  */
@@ -69,7 +71,10 @@ export function workerMachine(
   return { memory, concurrent, onDisk }[kind];
 }
 
-/** V8's flags apply to all threads of a process, and override the limits of a worker. */
+/**
+ * Warns if `--max-old-space-size` is set. V8's flags apply to all threads of a process, and override the limits of a
+ * worker.
+ */
 function warnIfOverridden(): void {
   if (!/--max[-_]old[-_]space[-_]size/.test(`${process.execArgv} ${process.env["NODE_OPTIONS"]}`)) return;
   const text = "workerMachine ignores heapMiB, because --max-old-space-size sets the heap of every thread";
