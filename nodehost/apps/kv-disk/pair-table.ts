@@ -112,10 +112,7 @@ export class PairTable implements KvPairs {
     );
   }
 
-  /**
-   * True if unwritten changes of this size use up the table's share of the memory that the host allows for such
-   * changes.
-   */
+  /** True if changes of this size use up the table's share of the host's budget for uncommitted changes. */
   exceedsBudget(heapBytes: number, pageBytes: number): boolean {
     return this.#account.weigh(heapBytes, pageBytes) >= 1;
   }
