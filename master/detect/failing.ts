@@ -52,8 +52,9 @@ export function updateFailingHosts(
   );
   if (troubled.length === 0) return [];
   const members = troubled.filter(({ registered }) => registered?.removed !== true);
+  // A host that dies can be marked as isolated just before it is found silent. It is dead then, and not cut off.
   const unsteady = members.filter(
-    (host) => host.failureHistory.isUnsteady(nowMs) || (host.isCutOff(nowMs) && host.reporting),
+    (host) => host.failureHistory.isUnsteady(nowMs) || (host.isCutOff(nowMs) && isStillReporting(host)),
   );
   if (areMany(hosts, unsteady)) {
     for (const host of unsteady) host.excuse(nowMs);
@@ -73,6 +74,10 @@ export function updateFailingHosts(
   return [];
 }
 
+function isStillReporting(host: TrackedHost): boolean {
+  return host.reporting && host.silentSinceMs === undefined;
+}
+
 /**
  * Hosts that are simply dead are handled by the outage rule (outage.ts), and count neither as affected nor as healthy.
  */
@@ -81,7 +86,7 @@ function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): b
   const affected = new Set(some);
   const tally = new MachineTally();
   for (const host of hosts) {
-    const isCounted = host.silentSinceMs === undefined && host.reporting && host.registered?.removed !== true;
+    const isCounted = isStillReporting(host) && host.registered?.removed !== true;
     if (affected.has(host) || isCounted) tally.add(host.machine, affected.has(host));
   }
   return isLargePart(tally);

@@ -4,7 +4,10 @@ import { test } from "node:test";
 import { seedsOf } from "../../kit/volume.js";
 import { balanceRun, OPERATIONS_PER_RUN } from "./balance-run.js";
 
-for (const seed of seedsOf(24, 300)) {
+/** Four hosts die one after another, which must not count as many hosts that keep failing. */
+const SERIAL_DEATHS_SEED = 3_256;
+
+for (const seed of new Set([SERIAL_DEATHS_SEED, ...seedsOf(24, 300)])) {
   test(`leaders and replicas are balanced in time after ordinary operations, and then rest: seed ${seed}`, () => {
     assert.deepEqual(balanceRun({ seed, steps: OPERATIONS_PER_RUN }).problems, []);
   });
