@@ -354,8 +354,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     },
   });
   late.agent = agent;
-  // Start the agent only when the peers have answered the identity checks, because the first report must already say
-  // whether they have refused this data directory.
+  // Wait for the peers' identity checks, because the first report must say whether they refuse this data directory.
   const state = { closed: false };
   void context.asked().then(() => {
     if (state.closed) return;
