@@ -326,6 +326,7 @@ const LEADER_BALANCE_TEXTS: Readonly<Record<LeaderBalanceObstacle, string>> = {
   failed: "transfers have recently failed",
   changing: "shards are changing their members or sending snapshots",
   notReady: "followers are behind or unhealthy",
+  logOverloaded: "overloaded hosts write their logs too slowly for an election",
   hot: "hot shards would make a host too busy",
 };
 

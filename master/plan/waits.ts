@@ -179,6 +179,7 @@ export type LeaderBalanceObstacle =
   | "failed"
   | "changing"
   | "notReady"
+  | "logOverloaded"
   | "hot";
 
 /** Why balancing gives a running host no leaders. */

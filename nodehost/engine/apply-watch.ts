@@ -108,7 +108,7 @@ export class ApplyWatch {
       ...header(replica, query.from),
       type: HostMessageType.ApplyResp,
       applied: replica.rsm.applied,
-      delayMs: Math.round(replica.applyDelay?.delayMs(nowMs) ?? 0),
+      delayMs: Math.round(replica.applyDelay?.peakDelayMs(nowMs) ?? 0),
       mayLead: isFit && !isBackingOff && !this.isOpening && replica.rsm.isUnchecked !== true,
     });
   }

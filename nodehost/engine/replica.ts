@@ -367,18 +367,24 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** False while the log is so busy that these additional commands would wait in it for too long. */
   fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker;
-    if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow;
+    if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // A shard with nothing in flight gets twice the limit of the host's log, so that it can overtake the shards that
     // have filled that log.
-    return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow;
+    return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
+  }
+
+  /** Makes `fitsInLog` count commands that will enter the log in the engine's next pass. */
+  reserveLog(count: number, bytes: number): void {
+    this.#tracker.window.reserve(sizeInLog(count, bytes));
+    this.#ports.wal.window.reserve(bytes);
   }
 
   /**
-   * True if proposals bypass the log's admission control. Shard 0 must work under any load, and without a leader the
-   * Raft core drops a proposal immediately anyway.
+   * The masters' own shard must work under any load. Without a leader, the core drops a proposal immediately. During a
+   * leadership transfer, however, proposals wait for the new leader, and a whole backlog would enter its log together.
    */
-  get #needsNoWindow(): boolean {
-    return this.shardId === 0 || this.raft.leaderId === 0;
+  #needsNoWindow(nowMs: TimeMs): boolean {
+    return this.shardId === 0 || (this.raft.leaderId === 0 && !this.raft.isChangingLeader(nowMs));
   }
 
   /** Reserves capacity for a proposal, or returns what the proposal must wait for. */
@@ -401,8 +407,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       }
     }
     if (!capacity.reserve(this, request, bytes)) return "memory";
-    window.reserve(sizeInLog(commands.length, bytes));
-    wal.window.reserve(bytes);
+    this.reserveLog(commands.length, bytes);
     return undefined;
   }
 
@@ -763,7 +768,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
     const { capacity, wal } = this.#ports;
-    if (this.#requests?.measureWindow(wal.window.baseMs) === true) capacity.writes.wakeOne(this);
+    if (this.#requests?.measureWindow(wal.flushCost.ms) === true) capacity.writes.wakeOne(this);
     this.#requests?.reads.release(applied);
     if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);

@@ -97,10 +97,15 @@ export class SlowDisk {
 
   /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
   check<R extends LedReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
-    const isBacklogged = nowMs >= this.#nextBacklogCheckMs && this.#ports.isHoldingBack?.() === true;
+    const isHoldingBack = this.#ports.isHoldingBack?.() === true;
+    const isBacklogged = isHoldingBack && nowMs >= this.#nextBacklogCheckMs;
     const replicas = isBacklogged ? [...given] : given;
     if (!isBacklogged) this.#outrun = undefined;
-    const ageMs = Math.max(this.#ports.appendAgeMs(), isBacklogged ? this.#backlogAgeMs(replicas, nowMs) : 0);
+    // Under overload all disks are busy with long appends that end at different moments, so some peer is always ahead
+    // for a while. Then only a lasting lead counts, or an append that hangs.
+    const appendMs = this.#ports.appendAgeMs();
+    const isAppendTelling = !isHoldingBack || appendMs > HANG_FACTOR * this.#slowAfterMs;
+    const ageMs = Math.max(isAppendTelling ? appendMs : 0, isBacklogged ? this.#backlogAgeMs(replicas, nowMs) : 0);
     if (ageMs === 0 || ageMs < nowMs - this.#checkedMs) this.#beginAppend(nowMs);
     this.#checkedMs = nowMs;
     this.#waitedMs = Math.min(ageMs, this.#waitedMs + this.#ports.rttMs);

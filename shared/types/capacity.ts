@@ -40,6 +40,8 @@ export interface ShardCapacity {
   hasRoom(bytes: number): boolean;
   /** False while the log is so busy that a write of this size must wait before it is appended. */
   fitsInLog(call: CallTime, bytes: number, nowMs: TimeMs): boolean;
+  /** Makes `fitsInLog` count outcomes that are about to be proposed. A negative size takes them back. */
+  reserveLog(bytes: number): void;
   /** Calls `resume` whenever capacity may have been freed, until it returns false. */
   wait(resume: () => boolean): void;
 }
@@ -58,6 +60,7 @@ export const UNLIMITED: ShardCapacity = {
   refuse: () => new OpError("DL_ERR_INTERNAL"),
   hasRoom: () => true,
   fitsInLog: () => true,
+  reserveLog() {},
   wait() {},
 };
 

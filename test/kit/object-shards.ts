@@ -200,6 +200,7 @@ export class ObjectShards {
       lineage: () => 0,
       capacity: {
         fitsInLog: () => true,
+        reserveLog() {},
         hasRoom: () => this.hasRoom,
         wait: (resume) => {
           this.resume = resume;

@@ -68,6 +68,21 @@ test("leaders are spread within seconds, however they became uneven", () => {
   assert.ok(world.runUntil(() => apart(leaders(world)) === 0, 3_000));
 });
 
+test("leaders stay while overloaded hosts write their logs too slowly for an election", () => {
+  const overload = { rejectedPerSecond: 100, busyPercent: 5, shardIds: [] };
+  const isSpreadWith = (load: object): boolean => {
+    const world = ready();
+    for (const host of world.hosts.values()) Object.assign(host.disk, load);
+    world.run(60_000);
+    leadAllFrom(world, "h2");
+    const isSpread = world.runUntil(() => apart(leaders(world)) === 0, 10_000);
+    if (!isSpread) assert.match(explained(world), /write their logs too slowly/);
+    return isSpread;
+  };
+  const loads = [{ diskWriteMs: 600, overload }, { diskWriteMs: 600 }, { diskWriteMs: 20, overload }];
+  assert.deepEqual(loads.map(isSpreadWith), [false, true, true]);
+});
+
 test("two keyspaces that have swapped their leaders are spread, although no host's total has changed", () => {
   const world = World.ready(3);
   for (const name of ["a", "b", "c"])

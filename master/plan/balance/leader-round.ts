@@ -19,6 +19,9 @@ import { groupNamer } from "./balance-counts.js";
 import { CpuLoads } from "./cpu-loads.js";
 import { LeaderTally, type LedShard } from "./leader-tally.js";
 
+/** Half of the default election timeout. An election needs at least two writes to the log, one after the other. */
+const SLOW_LOG_MS = 250;
+
 export class LeaderRound {
   readonly ctx: PlanContext;
   readonly total = new LeaderTally("all shards");
@@ -104,6 +107,7 @@ export class LeaderRound {
     const facts = this.#facts.get(led) ?? shardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);
     if (facts.leader === undefined || isLeaderStalled(facts)) return "changing";
+    if (hasOverloadedLogs(ctx, facts)) return "logOverloaded";
     const member = facts.voters.find(({ hostId }) => hostId === to);
     return member === undefined || leaderObstacle(ctx, facts, member, "balance") !== undefined ? "notReady" : undefined;
   }
@@ -141,4 +145,13 @@ export class LeaderRound {
     led.isTransferred = true;
     return true;
   }
+}
+
+/**
+ * True if most voters have a slow log during an overload. Their votes would become durable only after the election has
+ * timed out, so a transfer could leave the shard without a leader until the overload ends.
+ */
+function hasOverloadedLogs(ctx: PlanContext, { voters }: ShardFacts): boolean {
+  const slow = voters.filter(({ hostId }) => (ctx.current.of(hostId)?.load.diskWriteMs ?? 0) >= SLOW_LOG_MS);
+  return 2 * slow.length >= voters.length && slow.some(({ hostId }) => ctx.isOverloaded(hostId));
 }

@@ -17,6 +17,8 @@ const OFTEN_MS = 3_000;
 const ENTRY_MS_MAX = 1_200;
 const BUCKET_MS_MAX = 4_000;
 const LEAK_PER_MS = 0.1;
+/** A late entry counts for `peakDelayMs` for this long, plus its own delay. */
+const PEAK_MS = 2_000;
 
 export class ApplyDelay {
   /** Time at which the last late entry was applied. */
@@ -26,6 +28,7 @@ export class ApplyDelay {
   #sinceMs: TimeMs = 0;
   #meanMs = 0;
   #bucketMs = 0;
+  #lastLateDelayMs = 0;
 
   get isTiming(): boolean {
     return this.#index !== 0;
@@ -61,11 +64,22 @@ export class ApplyDelay {
     if (delayMs < LATE_MS) return;
     this.#bucketMs = Math.min(BUCKET_MS_MAX, this.#levelMs(this.#sinceMs) + Math.min(delayMs, ENTRY_MS_MAX));
     this.lastLateMs = nowMs;
+    this.#lastLateDelayMs = delayMs;
   }
 
   /** The recent average delay of entries, or the wait of the entry being timed if that is already longer. */
   delayMs(nowMs: TimeMs): number {
     return Math.max(this.#meanMs, this.#index === 0 ? 0 : nowMs - this.#sinceMs);
+  }
+
+  /**
+   * Like `delayMs`, but at least the delay of a recent late entry. Other voters compare themselves with this value.
+   * Storage that buffers writes alternates between stalls and quick entries, at different moments on each replica. With
+   * the average, a stalled leader would hand over to an equally slow voter that is between two stalls.
+   */
+  peakDelayMs(nowMs: TimeMs): number {
+    const isRecent = nowMs - this.lastLateMs < PEAK_MS + this.#lastLateDelayMs;
+    return Math.max(this.delayMs(nowMs), isRecent ? this.#lastLateDelayMs : 0);
   }
 
   isOftenLate(nowMs: TimeMs): boolean {

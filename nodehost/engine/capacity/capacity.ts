@@ -118,6 +118,7 @@ export class Capacity {
       refuse: () => this.#refuse(replica, this.answerOf(replica)),
       hasRoom: (bytes) => this.#hasRoom(replica, bytes),
       fitsInLog: (call, bytes, nowMs) => replica.fitsInLog(call, 1, bytes, nowMs),
+      reserveLog: (bytes) => replica.reserveLog(0, bytes),
       wait: (resume) => this.writes.wait(replica, resume),
     };
   }

@@ -23,6 +23,7 @@ export interface HostedReplica {
   readonly lacksRoom: boolean;
   readonly electionTimeoutMs: number;
   fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean;
+  reserveLog(count: number, bytes: number): void;
   cannotFollowError(): OpError;
   status(): RaftStatus;
   ready(): void;

@@ -16,14 +16,28 @@
 import type { CallTime } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
-/** The target queueing delay in the log. It keeps heartbeats, membership changes and other shards responsive. */
-const TARGET_MS = 1_000;
+/** Limiting can begin when entries take this long. Under a steep overload, a later beginning would waste much work. */
+const QUEUE_MS = 250;
 /**
- * For a caller with a short timeout, the tolerated delay in the log is this fraction of the timeout instead of
- * `TARGET_MS`. A delay below `DELAY_MS_MIN` is always tolerated.
+ * The queueing delay that limiting aims at. For a host it is half of the default election timeout, because votes wait for
+ * the same disk. A replica needs more: its followers acknowledge nothing while they apply expensive commands.
+ */
+const TARGET_MS = { host: 250, replica: 1_000 };
+/**
+ * For a caller with a short timeout, this fraction of the timeout replaces `QUEUE_MS` and `TARGET_MS`. A delay below
+ * `DELAY_MS_MIN` is always tolerated.
  */
 const TIMEOUT_SHARE = 1 / 4;
 const DELAY_MS_MIN = 100;
+/** A measurement or a flush that is shorter than this does not matter to callers. */
+const NOTICEABLE_MS = 25;
+/** Limiting continues for this long after a command had to wait. A log that makes no progress is probed this often. */
+const PERIOD_MS = 1_000;
+/**
+ * Up to this many flushes explain a delay without any queue: the flush in progress, one that only records a commit index,
+ * and the entry's own, with a margin.
+ */
+const FLUSHES_MAX = 3.5;
 /**
  * A delay indicates a queue only from this multiple of the base delay, the latency without a queue. Twice the base
  * delay is normal, because an entry waits for the flush in progress and for its own flush.
@@ -56,12 +70,14 @@ const OVERLOAD = { beginsFrom: 0.7, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 
  */
 const GROWTH_MAX = 3;
 /**
- * Under overload, the limit follows the mean throughput over this period, because storage that buffers writes is fast
+ * The limit follows the mean throughput over this period, because storage that buffers writes is fast
  * only in bursts.
  */
 const MEAN_MS = 4_000;
 /** A queue keeps the throughput at its maximum. If the throughput falls by this factor, the delay is not caused by queueing. */
 const THROUGHPUT_DROP = 4;
+
+type WindowOwner = keyof typeof TARGET_MS;
 
 /** Entries that entered the log together. */
 interface Batch {
@@ -75,6 +91,7 @@ interface Batch {
 }
 
 export class LogWindow {
+  readonly #owner: WindowOwner;
   /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
   #batches: Batch[] = [];
@@ -84,6 +101,10 @@ export class LogWindow {
   /** The last measurement: the log processed `#measuredSize` in `#measuredMs`. */
   #measuredSize = 0;
   #measuredMs = 1;
+  /** The longest time in the log among the batches that finished last. */
+  #lastDelayMs = 0;
+  /** The fixed cost of a write to the host's log (flush-cost.ts). */
+  #flushMs = 0;
   /**
    * Like `#measuredSize` and `#measuredMs`, but as a moving average over about `MEAN_MS` of the time in which the log
    * was not empty.
@@ -93,8 +114,13 @@ export class LogWindow {
   /** The base delay, which is the latency of an entry without a queue, and the size of the log when it was measured. */
   #baseMs = Number.POSITIVE_INFINITY;
   #baseSize = 0;
-  /** The highest throughput since the base delay last rose. */
+  /** The highest throughput since its last drop. */
   #bestPerMs = Number.MIN_VALUE;
+  /**
+   * The last drop of the throughput. Its delay becomes the base delay only if a batch that entered afterwards confirms
+   * it, because the first stall of storage that buffers writes looks like a higher latency too.
+   */
+  #drop: { readonly atMs: TimeMs; readonly delayMs: number } | undefined;
   /**
    * The earliest deadline among the commands admitted since the log last made progress. Later commands must respect it
    * too, because they share that command's flush and delay it.
@@ -102,26 +128,24 @@ export class LogWindow {
   #urgentMs: TimeMs = Number.POSITIVE_INFINITY;
   #hasRefused = false;
   #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
-  #limitsFromMs: TimeMs = 0;
   #limitsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(owner: WindowOwner) {
+    this.#owner = owner;
+  }
 
   get isEmpty(): boolean {
     return this.#size + this.#reserved === 0;
   }
 
-  /** The delay of an entry without a queue, or 0 before the first measurement. */
-  get baseMs(): number {
-    return Number.isFinite(this.#baseMs) ? this.#baseMs : 0;
-  }
-
   /** True if the last measured batch took long enough to matter to callers. */
   get isSlow(): boolean {
-    return this.#measuredMs >= DELAY_MS_MIN / 4;
+    return this.#measuredMs >= NOTICEABLE_MS;
   }
 
   /** True if nothing has left the log for much longer than a full log needs. */
   isStalled(nowMs: TimeMs): boolean {
-    return nowMs - this.#progressMs > GROWTH_MAX * Math.max(TARGET_MS / 2, this.#measuredMs);
+    return nowMs - this.#progressMs > GROWTH_MAX * Math.max(PERIOD_MS / 2, this.#measuredMs);
   }
 
   /**
@@ -130,24 +154,27 @@ export class LogWindow {
    */
   hasRoom({ timeoutMs, deadlineMs }: CallTime, size: number, nowMs: TimeMs, stretch = 1): boolean {
     const isOverloaded = nowMs < this.#overloadEndMs;
-    if (nowMs >= this.#limitsUntilMs && !isOverloaded) {
-      const delayMs = nowMs - (this.#batches[0]?.enteredMs ?? nowMs);
-      if (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs)) return true;
-      this.#limitsFromMs = nowMs;
-    }
+    const oldest = this.#batches[0];
+    const delayMs = oldest === undefined ? 0 : Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);
+    // A shorter log would not be faster, so only an overload is limited.
+    const isFlushBound =
+      this.#flushMs >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flushMs;
+    if (isFlushBound && !isOverloaded) return true;
+    const isLimiting = isOverloaded || nowMs < this.#limitsUntilMs;
+    if (!isLimiting && (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs))) return true;
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
     const allowedMs = Math.min(
       SAFE_SHARE * (urgentMs - nowMs),
       stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded),
     );
-    const lastPerMs = this.#measuredSize / this.#measuredMs;
-    const perMs = isOverloaded ? Math.min(lastPerMs, this.#meanSize / this.#meanMs) : lastPerMs;
-    const limit = Math.min(stretch * GROWTH_MAX * this.#measuredSize, allowedMs * perMs);
+    const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
+    const grownSize = stretch * GROWTH_MAX * this.#measuredSize;
+    const limit = isFlushBound ? grownSize : Math.min(grownSize, allowedMs * perMs);
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = urgentMs;
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
-    this.#limitsUntilMs = nowMs + TARGET_MS;
+    this.#limitsUntilMs = nowMs + PERIOD_MS;
     const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
     if (waitedShare > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom) && !this.isStalled(nowMs)) {
       const endMs = nowMs + Math.min(OVERLOAD.timeouts * timeoutMs, OVERLOAD.msMax);
@@ -173,26 +200,32 @@ export class LogWindow {
    * Records that a batch of entries has entered the log. `position` identifies the batch, and must rise with each call.
    */
   enter(position: number, size: number, nowMs: TimeMs): void {
-    if (this.#batches.length === 0) this.#progressMs = nowMs;
+    if (this.#batches.length === 0) {
+      // After an idle time, the last delay no longer indicates a queue.
+      if (nowMs - this.#progressMs > this.#lastDelayMs) this.#lastDelayMs = 0;
+      this.#progressMs = nowMs;
+    }
     this.#size += size;
     this.#batches.push({ position, size, ahead: this.#size, enteredMs: nowMs, beganMs: this.#progressMs });
   }
 
   /**
-   * Records that the batches up to `position` are finished. If their entries also pass through the host's log on disk,
-   * `flushMs` is that log's latency without a queue. Returns true if commands that had to wait should call `hasRoom`
-   * again.
+   * Records that the batches up to `position` are finished. `flushMs` is the fixed cost of a write to the host's log.
+   * Returns true if commands that had to wait should call `hasRoom` again.
    */
-  leave(position: number, now: () => TimeMs, flushMs = 0): boolean {
+  leave(position: number, now: () => TimeMs, flushMs: number): boolean {
     const batches = this.#batches;
     const sizeBefore = this.#size;
+    const oldestEnteredMs = batches[0]?.enteredMs ?? 0;
     let last: Batch | undefined;
     for (let first = batches[0]; first !== undefined && first.position <= position; first = batches[0]) {
       this.#size -= first.size;
       last = batches.shift();
     }
     if (last === undefined) return false;
-    this.#measure(last, sizeBefore - this.#size, now(), flushMs);
+    const nowMs = now();
+    this.#lastDelayMs = nowMs - oldestEnteredMs;
+    this.#measure(last, sizeBefore - this.#size, nowMs, flushMs);
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;
     return hasRefused;
@@ -204,12 +237,12 @@ export class LogWindow {
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** True if limiting must begin, given that the oldest entry has been in the log for `delayMs`. */
+  /** True if limiting must begin, given that entries stay in the log for `delayMs`. */
   #hasQueue(delayMs: number, timeoutMs: number): boolean {
     // Also limit if the log's contents need half the timeout to process. Under a steep overload, the log would be far
     // too long by the time that its oldest entry is late.
-    if (delayMs >= PIPELINE_FACTOR * this.#baseMs && this.#size / this.#bestPerMs >= timeoutMs / 2) return true;
-    const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(TARGET_MS, TIMEOUT_SHARE * timeoutMs));
+    if (delayMs >= QUEUE_FACTOR * this.#baseMs && this.#size / this.#bestPerMs >= timeoutMs / 2) return true;
+    const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(QUEUE_MS, TIMEOUT_SHARE * timeoutMs));
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
@@ -217,11 +250,15 @@ export class LogWindow {
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
     // Estimate the fixed cost per batch: the base delay minus the time spent on the entries themselves, which larger
     // batches do not save.
-    const perBatchMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
+    const perBatchMs = Math.max(this.#flushMs, this.#baseMs - this.#baseSize / this.#bestPerMs);
     // Under overload, leave half of the remaining time as a margin. Not wasting effort on commands that time out is
     // worth more than the last bit of throughput.
     const batchingMs = Math.min(BATCHING_FACTOR * perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
-    return Math.max(PIPELINE_FACTOR * this.#baseMs, batchingMs, Math.min(TARGET_MS, TIMEOUT_SHARE * leftMs));
+    return Math.max(
+      PIPELINE_FACTOR * this.#baseMs,
+      batchingMs,
+      Math.min(TARGET_MS[this.#owner], TIMEOUT_SHARE * leftMs),
+    );
   }
 
   /**
@@ -230,12 +267,12 @@ export class LogWindow {
    */
   #needsProbe(nowMs: TimeMs): boolean {
     const enteredMs = this.#batches.at(-1)?.enteredMs ?? nowMs;
-    const pauseMs = Math.max(TARGET_MS, 2 * this.#measuredMs, enteredMs - this.#progressMs);
+    const pauseMs = Math.max(PERIOD_MS, 2 * this.#measuredMs, enteredMs - this.#progressMs);
     return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
   }
 
-  #measure({ ahead, enteredMs, beganMs }: Batch, doneSize: number, nowMs: TimeMs, flushMs: number): void {
-    const delayMs = nowMs - enteredMs;
+  #measure(batch: Batch, doneSize: number, nowMs: TimeMs, flushMs: number): void {
+    const { ahead, beganMs } = batch;
     const busyMs = nowMs - this.#progressMs;
     const kept = MEAN_MS / (MEAN_MS + busyMs);
     this.#meanSize = kept * this.#meanSize + doneSize;
@@ -244,17 +281,34 @@ export class LogWindow {
     this.#urgentMs = Number.POSITIVE_INFINITY;
     this.#measuredSize = ahead;
     this.#measuredMs = Math.max(1, nowMs - beganMs);
+    this.#flushMs = flushMs;
     const perMs = ahead / this.#measuredMs;
-    const hasThroughputDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
-    // The base delay has risen if the throughput has dropped, or if the flushes of the host's log have become much
-    // slower. The second test is needed because the throughput does not drop if the load rises at the same time.
-    const hasBaseRisen = hasThroughputDropped || QUEUE_FACTOR * this.#baseMs < Math.min(flushMs, delayMs);
-    if (hasBaseRisen || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
-    if (hasBaseRisen || delayMs < this.#baseMs) {
-      this.#baseMs = hasBaseRisen && !hasThroughputDropped ? Math.min(delayMs, 2 * flushMs) : delayMs;
-      this.#baseSize = ahead;
+    const hasDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
+    if (hasDropped || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
+    // The window of a host covers only the disk, whose fixed latency is known.
+    if (this.#owner === "host") this.#setBase(flushMs, 0);
+    else this.#measureBase(batch, nowMs, hasDropped);
+  }
+
+  #measureBase({ ahead, enteredMs }: Batch, nowMs: TimeMs, hasDropped: boolean): void {
+    const delayMs = nowMs - enteredMs;
+    const flushMs = this.#flushMs;
+    const drop = this.#drop;
+    if (drop !== undefined && enteredMs >= drop.atMs) {
+      this.#drop = undefined;
+      if (delayMs <= PIPELINE_FACTOR * drop.delayMs) this.#setBase(Math.min(delayMs, drop.delayMs), ahead);
     }
-    // Limiting began because this batch was slow, but its delay has turned out to be the new base delay, so stop limiting.
-    if (hasBaseRisen && enteredMs < this.#limitsFromMs) this.#limitsUntilMs = Number.NEGATIVE_INFINITY;
+    if (hasDropped) this.#drop = { atMs: nowMs, delayMs };
+    if (delayMs < this.#baseMs) this.#setBase(delayMs, ahead);
+    else if (QUEUE_FACTOR * this.#baseMs < Math.min(flushMs, delayMs)) {
+      this.#setBase(Math.min(delayMs, 2 * flushMs), ahead);
+      // The flushes have become much slower, so the delay that began the limiting was not a queue.
+      this.#limitsUntilMs = Number.NEGATIVE_INFINITY;
+    }
+  }
+
+  #setBase(ms: number, size: number): void {
+    this.#baseMs = ms;
+    this.#baseSize = size;
   }
 }

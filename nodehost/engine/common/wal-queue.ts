@@ -11,6 +11,7 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { HasRoom, LogRoom } from "../../logdb/types.js";
+import { FlushCost } from "./flush-cost.js";
 import { LogWindow } from "./log-window.js";
 
 export interface AppendOptions {
@@ -94,6 +95,8 @@ class Batch {
    * waiting updates.
    */
   position = 0;
+  /** The size of the entries. Set by `cut`. */
+  entryBytes = 0;
   readonly #shards = new Map<ShardId, Waiting>();
 
   add(update: LogUpdate, asked: Asked): void {
@@ -133,6 +136,7 @@ class Batch {
       }
     }
     this.list.length = count;
+    this.entryBytes = bytes;
     return rest;
   }
 
@@ -196,13 +200,15 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 
 export class WalQueue {
   /** Admission control for the host's log (log-window.ts). It times entries from `start` until they are durable. */
-  readonly window = new LogWindow();
+  readonly flushCost = new FlushCost();
+  readonly window = new LogWindow("host");
   readonly #now: () => TimeMs;
   readonly #logDb: Pick<LogDb, "append"> & HasRoom;
   readonly #onError: (error: unknown) => void;
   readonly #onSettled: (hasWaiting: boolean) => void;
   #waiting = new Batch();
   #inFlight = false;
+  #writeBeganMs: TimeMs = 0;
   #idle: (() => void)[] = [];
   #failure: { readonly error: unknown } | undefined;
   #diskFull = false;
@@ -306,6 +312,7 @@ export class WalQueue {
    */
   #write(batch: Batch, isRegular: boolean): void {
     this.#inFlight = true;
+    this.#writeBeganMs = this.#now();
     this.#logDb.append(batch.updates()).then(
       () => this.#settled(batch, isRegular),
       (error: unknown) => {
@@ -343,7 +350,8 @@ export class WalQueue {
   #settled(batch: Batch, isRegular = true): void {
     this.#inFlight = false;
     if (isRegular) this.#diskFull = false;
-    const hasWaiting = this.window.leave(batch.position, this.#now);
+    this.flushCost.onAppend(batch.entryBytes, this.#now() - this.#writeBeganMs);
+    const hasWaiting = this.window.leave(batch.position, this.#now, this.flushCost.ms);
     for (const waiting of batch.list) waiting.settled();
     this.#onSettled(hasWaiting);
     if (!this.#diskFull) this.#append();

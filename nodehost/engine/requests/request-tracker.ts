@@ -95,7 +95,7 @@ export class RequestTracker implements RequestCounts {
    * Admission control for this replica's log. It times commands from their proposal until they are applied, even if
    * their requests time out earlier.
    */
-  readonly window = new LogWindow();
+  readonly window = new LogWindow("replica");
   droppedProposals: number;
   droppedReads: number;
   readonly #owner: RequestOwner;

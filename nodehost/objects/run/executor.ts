@@ -252,10 +252,10 @@ export class Executor {
 
   /**
    * True if the command has a stored answer. Such a retry only fetches that answer, so it is never rejected for
-   * overload.
+   * overload, and does not wait for the log.
    */
-  #wasApplied({ call, id }: Command): boolean {
-    return typeof this.#replica.machine.answers.find(id, call.caller ?? "") === "object";
+  #wasApplied(work: Command | Task): boolean {
+    return "call" in work && typeof this.#replica.machine.answers.find(work.id, work.call.caller ?? "") === "object";
   }
 
   /**
@@ -389,11 +389,11 @@ export class Executor {
       }
       const next = this.#accepts === "nothing" ? undefined : this.#nextOf(queue);
       if (next !== undefined) {
-        const withNext = bytes + argumentBytesOf(next);
+        const nextBytes = argumentBytesOf(next);
         // If this command must wait for space in the log, all later objects wait too. Otherwise calls with more time
         // left would starve it.
-        isLogBusy = !capacity.fitsInLog(next.arrival, withNext, this.#clockMs);
-        if (isLogBusy || !capacity.hasRoom(withNext)) {
+        isLogBusy = !capacity.fitsInLog(next.arrival, nextBytes, this.#clockMs) && !this.#wasApplied(next.work);
+        if (isLogBusy || !capacity.hasRoom(bytes + nextBytes)) {
           this.#ready.push(queue);
           continue;
         }
@@ -406,6 +406,7 @@ export class Executor {
       groups.push(group);
       this.#replica.budgets.propose(group.startedBytes);
       bytes += group.bytes;
+      capacity.reserveLog(group.bytes);
       if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_MAX) continue;
       this.#propose(groups, now);
       groups = [];
@@ -619,6 +620,8 @@ export class Executor {
 
   #propose(groups: readonly Group[], timeMs: number): void {
     this.#proposed.push(groups);
+    // The proposal makes its own reservation.
+    this.#replica.capacity.reserveLog(-groups.reduce((sum, { bytes }) => sum + bytes, 0));
     const outcomes = groups.map(({ outcome }) => outcome);
     const nowMs = this.#replica.env.now();
     let endMs = nowMs + OWN_REQUEST.timeoutMs;

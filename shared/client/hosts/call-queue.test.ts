@@ -272,3 +272,15 @@ test("abandoned calls leave the window to other shards, but still count for thei
   queue.advance(0);
   assert.deepEqual([names(), queue.open], [["1.0"], 2]);
 });
+
+test("a host's rejection of a call that has waited long in the client makes the client reject new calls", () => {
+  const isSheddingAfter = (waitedMs: number): boolean => {
+    const { queue, add } = open(2);
+    const [first] = add(1, 10);
+    queue.advance(waitedMs);
+    assert.equal(queue.sheds(1, 1_000), false);
+    queue.onHostOverloaded(first as Call);
+    return queue.sheds(1, 1_000);
+  };
+  assert.deepEqual([200, 500].map(isSheddingAfter), [false, true]);
+});

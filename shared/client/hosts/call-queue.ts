@@ -32,6 +32,8 @@ const LARGE_BYTES = 32 * 1024;
  * that are safe to repeat (`isRepeatable`) are exempt.
  */
 export const WAITING_MAX = 131_072;
+/** A call has waited for long if it has used up this fraction of its timeout. */
+const LONG_WAIT_SHARE = 1 / 4;
 
 interface Shard<Call extends QueuedCall> {
   readonly shardId: ShardId;
@@ -119,6 +121,19 @@ export class CallQueue<Call extends QueuedCall> {
     if (!isFull && !lane.wouldWaitTooLong(timeoutMs, progress)) return false;
     lane.overload.noteRejection(timeoutMs, this.#nowMs);
     return true;
+  }
+
+  /**
+   * The host has rejected `call` for overload. If the call had waited here for long, its lane is overloaded too.
+   * Otherwise the lane would settle at the wait that leaves too little time for the host, and every rejection would come
+   * that late. While a hot object has its own lane, the other lanes are not to blame.
+   */
+  onHostOverloaded(call: Call): void {
+    const shard = this.#shardOf(call.shardId);
+    const lane = laneOf(shard, call);
+    const isToBlame = lane === shard.hot || (shard.hot?.length ?? 0) === 0;
+    if (isToBlame && lane.length > 0 && this.#nowMs - call.askedMs > LONG_WAIT_SHARE * call.timeoutMs)
+      lane.overload.noteRejection(call.timeoutMs, this.#nowMs);
   }
 
   /** The host has answered, so `call` leaves the window. `isServed` is false for a transient error, such as a timeout. */

@@ -12,7 +12,7 @@ import type { CallsDuplex } from "../../access/index.js";
 import { MalformedError } from "../../codec/bytes.js";
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { isOpError, OpError } from "../../errors.js";
+import { hasReason, isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { outsideWindow } from "../../types/features.js";
@@ -412,8 +412,9 @@ export class CallStream {
     if (answer.more === true) return false;
     // If a forwarding host reports that the target host is unreachable, the target has not answered the call.
     call.isAnswered = !call.isForwarded || error?.code !== "DL_ERR_UNREACHABLE";
-    this.#queue.answered(call, !error?.retryable);
-    if (error) call.reject(errorFromWire(error));
+    const failure = error ? errorFromWire(error) : undefined;
+    this.#leaveWindow(call, failure);
+    if (failure !== undefined) call.reject(failure);
     else {
       const whole =
         call.parts === undefined ? answer : { ...answer, read: { ...read, data: Buffer.concat(call.parts) } };
@@ -437,17 +438,22 @@ export class CallStream {
     else {
       const failure = errorFromWire(error);
       for (const at of position ? [position - 1] : block.calls.keys())
-        this.#answered(block, at, !failure.retryable)?.reject(failure);
+        this.#answered(block, at, failure)?.reject(failure);
     }
     return block.isAnswered;
   }
 
-  #answered(block: CallBlock, position: number, isServed = true): PackedCall | undefined {
+  #answered(block: CallBlock, position: number, failure?: OpError): PackedCall | undefined {
     const call = block.take(position);
     if (call === undefined) return undefined;
     call.isAnswered = true;
-    this.#queue.answered(call, isServed);
+    this.#leaveWindow(call, failure);
     return call;
+  }
+
+  #leaveWindow(call: SingleCall | PackedCall, failure: OpError | undefined): void {
+    if (failure !== undefined && hasReason(failure, "overloaded")) this.#queue.onHostOverloaded(call);
+    this.#queue.answered(call, failure?.retryable !== true);
   }
 
   /** The host is closing: it still answers the calls up to `lastId`, and did not accept the later ones. */

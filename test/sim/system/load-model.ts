@@ -14,12 +14,17 @@ export interface ModelStream {
   readonly keys: number;
   /** The time for which one call occupies the server. */
   readonly serviceMs: number;
+  /** The calls are served only while no other call waits. This models calls that wait for the window of their client. */
+  readonly isOvertaken?: boolean;
   /** The time from the end of its service to its answer, given the number of calls that were open at its start. */
   travelMs(open: number): number;
 }
 
 export const DISCIPLINES = ["firstComeFirstServed", "roundRobin"] as const;
 type Discipline = (typeof DISCIPLINES)[number];
+
+/** The flow that is served only while no other flow waits. */
+const OVERTAKEN = "overtaken";
 
 interface ModelCall {
   readonly stream: ModelStream;
@@ -41,7 +46,8 @@ export function longestLatencies(streams: readonly ModelStream[], discipline: Di
     const number = started.get(stream) ?? 0;
     if (number === stream.count) return;
     started.set(stream, number + 1);
-    const flow = discipline === "roundRobin" ? `${streams.indexOf(stream)}/${number % stream.keys}` : "";
+    const turn = discipline === "roundRobin" ? `${streams.indexOf(stream)}/${number % stream.keys}` : "";
+    const flow = stream.isOvertaken === true ? OVERTAKEN : turn;
     future.splice(future.findLastIndex((call) => call.startMs > startMs) + 1, 0, { stream, flow, startMs, open: 0 });
   };
   for (const stream of streams) for (const startMs of stream.startsMs) begin(stream, startMs);
@@ -74,7 +80,8 @@ export function longestLatencies(streams: readonly ModelStream[], discipline: Di
 }
 
 function takeNext(flows: Map<string, ModelCall[]>): ModelCall {
-  const [calls = []] = flows.values();
+  const [first = [], second = first] = flows.values();
+  const calls = first[0]?.flow === OVERTAKEN ? second : first;
   const call = calls.shift();
   if (call === undefined) throw new Error("no call is waiting");
   flows.delete(call.flow);

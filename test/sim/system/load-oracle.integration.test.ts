@@ -5,7 +5,7 @@ import { openFor, playOrdinary, playOverload } from "./load-oracle.js";
 import { describeWorkload, drawOrdinary, drawOverload, type OverloadShape } from "./load-workloads.js";
 
 /** Between them, these have bursts on a warm host, slow flushes, pools, mixed costs, and commands of 4 MB. */
-const ORDINARY_SEEDS = [9, 13, 34, 45, 52, 109];
+const ORDINARY_SEEDS = [9, 13, 34, 45, 52, 109, 20_037, 20_050, 20_706];
 
 const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "update", clients: 20 },
@@ -13,6 +13,9 @@ const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "lmdb", clients: 1, timeoutMs: 4_000 },
   { bottleneck: "link", kind: "propose", clients: 0 },
 ];
+
+/** A stall of LMDB at the onset, a backlog in the client, and a disk that leaders on three hosts share. */
+const OVERLOAD_SEEDS = [20_003, 20_211, 20_467];
 
 for (const seed of new Set([...ORDINARY_SEEDS, ...seedsOf(0, 40)])) {
   test(`O1: ordinary workload ${seed}`, async (t) => {
@@ -29,7 +32,7 @@ for (const shape of OVERLOADS) {
   });
 }
 
-for (const seed of seedsOf(0, 15)) {
+for (const seed of [...OVERLOAD_SEEDS, ...seedsOf(0, 15)]) {
   test(`O2, O3, O4: overload ${seed}`, async (t) => {
     const overload = drawOverload(seed);
     t.diagnostic(describeWorkload(overload));

@@ -20,6 +20,8 @@ export interface Stream extends Pick<ModelStream, "startsMs" | "count" | "keys">
   readonly clients: number;
 }
 
+type DrawnStream = Omit<Stream, "timeoutMs">;
+type Setting = Pick<Workload, "resources" | "isWarm">;
 type Work = Required<Pick<CallSpec, "kind" | "costMs" | "isAsync" | "bytes">>;
 
 export interface Workload {
@@ -59,10 +61,12 @@ const ENVELOPE_BYTES = 300;
 /** These keep a run near one second of CPU time. */
 const STREAM_CALLS_MAX = 1_200;
 const STREAM_BYTES_MAX = 9_000_000;
+/** For each shard. On a slower disk, the padding alone makes appends so long that elections fail, and the capacity is unknown. */
+const LOG_BYTES_PER_SECOND_MIN = 200_000;
 /** Calls of an open loop arrive in groups, this far apart. */
 const ARRIVAL_MS = 20;
 /** The documented window of a shard, which the host's clients share. More calls wait for a further round trip. */
-const CLIENT_WINDOW = { calls: 512, bytes: 4 * 1024 * 1024 };
+const CLIENT_WINDOW = { calls: 512, expensiveCalls: 32, bytes: 4 * 1024 * 1024 };
 
 class Dice {
   readonly #random: Random;
@@ -121,7 +125,7 @@ function drawWork(dice: Dice, bottleneck: Bottleneck): Work {
   return { kind, costMs, isAsync, bytes: isWrite(kind) ? bytes : 0 };
 }
 
-function drawStream(dice: Dice, bottleneck: Bottleneck, resources: Resources): Omit<Stream, "timeoutMs"> {
+function drawStream(dice: Dice, bottleneck: Bottleneck, resources: Resources): DrawnStream {
   const work = drawWork(dice, bottleneck);
   const serviceMs = serviceMsOf(work, resources);
   const affordable = Math.min(
@@ -144,8 +148,9 @@ function batchMsOf({ flushMs, logBytesPerSecond }: Resources): number {
   return Number.isFinite(logBytesPerSecond) ? flushMs : 0;
 }
 
-function modelOf(stream: Omit<Stream, "timeoutMs">, resources: Resources, allClients: number): ModelStream {
-  const { kind, bytes, clients, count, keys } = stream;
+function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, isWarm }: Setting): ModelStream {
+  const { kind, bytes, clients, count, keys, shape } = stream;
+  const allClients = all.reduce((sum, other) => sum + other.clients, 0);
   const { flushMs, linkRttMs, clientRttMs } = resources;
   // A flush may have begun just before the entry arrives.
   const commitMs = linkRttMs + 2 * flushMs + 10;
@@ -155,13 +160,30 @@ function modelOf(stream: Omit<Stream, "timeoutMs">, resources: Resources, allCli
   const connectMs = clients === 0 ? 0 : 6 * clientRttMs + linkRttMs;
   // The commands of an object wait until its earlier ones are committed.
   const sameObjectMs = kind === "command" && count > keys ? commitMs : 0;
+  // The flushes of a warm host become slow just as the load begins. It takes three flushes to tell that from an overload.
+  const discoveryMs = isWarm ? 3 * flushMs : 0;
+  // After an expensive command, the limit of the log needs several round trips to grow again.
+  const growthMs = all.some((other) => other !== stream && other.costMs >= 250) ? 8 * (linkRttMs + 10) : 0;
   const travelMs = (open: number): number =>
     connectMs +
+    discoveryMs +
+    growthMs +
     sameObjectMs +
     commitMs -
     batchMsOf(resources) +
     Math.floor(open / windowCalls) * (commitMs + clientRttMs);
-  return { ...stream, serviceMs: serviceMsOf(stream, resources), travelMs };
+  // LMDB is written after the answer, so the next call of a pool does not wait for the write of the previous one.
+  const isWrittenBehind = shape === "pool" && kind === "command" && Number.isFinite(resources.lmdbBytesPerSecond);
+  const startsMs = isWrittenBehind ? new Array<number>(count).fill(stream.startsMs[0] ?? 0) : stream.startsMs;
+  return { ...stream, startsMs, serviceMs: serviceMsOf(stream, resources), travelMs };
+}
+
+/** True if calls may have to wait in the first client, which all streams use. Other callers then overtake them. */
+function canFillWindow(streams: readonly DrawnStream[]): boolean {
+  const remote = streams.filter(({ clients }) => clients > 0);
+  const open = remote.reduce((sum, { startsMs, clients }) => sum + startsMs.length / clients, 0);
+  const window = streams.some(({ costMs }) => costMs >= 5) ? CLIENT_WINDOW.expensiveCalls : CLIENT_WINDOW.calls;
+  return streams.length > 1 && open > window / Math.max(...remote.map(({ clients }) => clients));
 }
 
 /** A workload in which both model queues answer every call within 80 % of its timeout. */
@@ -176,17 +198,25 @@ export function drawOrdinary(seed: number): Workload {
   const bytesPerSecond = bottleneck === "link" ? 8_000_000 : dice.any(600_000, 2_400_000);
   const resources = withBandwidth({ ...FAST, ...delays }, bottleneck, bytesPerSecond);
   const drawn = Array.from({ length: dice.any(1, 2, 2, 3) }, () => drawStream(dice, bottleneck, resources));
-  const allClients = drawn.reduce((sum, { clients }) => sum + clients, 0);
-  const models = drawn.map((stream) => modelOf(stream, resources, allClients));
+  const slacks = drawn.map(() => dice.any(1, 1, 1, 1, 2));
+  const setting = { resources, shards: dice.any(1, 1, 1, 3), isWarm: dice.any(true, false) };
+  const models = drawn.map((stream) => modelOf(stream, drawn, setting));
   const latencies = (models.length === 1 ? [0] : SHIFTS_MS).flatMap((shiftMs) => {
     const shifted = models.map((model, i) => ({ ...model, startsMs: model.startsMs.map((ms) => ms + i * shiftMs) }));
     return DISCIPLINES.map((discipline) => longestLatencies(shifted, discipline, batchMsOf(resources)));
   });
+  for (const [i, { clients }] of drawn.entries()) {
+    if (clients === 0 || !canFillWindow(drawn)) continue;
+    const overtaken = models.map((model, other) => ({ ...model, isOvertaken: other === i }));
+    const longestMs = longestLatencies(overtaken, "firstComeFirstServed", batchMsOf(resources));
+    // The calls that other streams make through the same client wait behind the overtaken calls.
+    latencies.push(drawn.map((other) => (other.clients > 0 ? (longestMs[i] ?? 0) : 0)));
+  }
   const streams = drawn.map((stream, i) => {
     const leastMs = Math.max(...latencies.map((longestMs) => longestMs[i] ?? 0)) / ORDINARY_SHARE;
-    return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * dice.any(1, 1, 1, 1, 2))) };
+    return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * (slacks[i] ?? 1))) };
   });
-  return { bottleneck, resources, shards: dice.any(1, 1, 1, 3), isWarm: dice.any(true, false), streams };
+  return { bottleneck, ...setting, streams };
 }
 
 export interface OverloadShape {
@@ -210,7 +240,9 @@ export function drawOverload(seed: number, given: Partial<OverloadShape> = {}): 
   const seconds = ((PHASES.onset + PHASES.lasting) * timeoutMs) / 1_000;
   const capacity = (1.5 * STREAM_CALLS_MAX) / seconds / factor;
   const isCostly = bottleneck === "application" || bottleneck === "update";
-  const bytes = isCostly ? 0 : dice.any(4_000, 12_000);
+  const leastBytesPerSecond = LOG_BYTES_PER_SECOND_MIN * shards;
+  const leastBytes = bottleneck === "log" ? Math.ceil(leastBytesPerSecond / capacity) : 0;
+  const bytes = isCostly ? 0 : Math.max(leastBytes, dice.any(4_000, 12_000));
   const bytesPerSecond = Math.round(capacity * (bytes + ENVELOPE_BYTES));
   // Remote clients spread their reads over all three replicas.
   const servers = kind === "read" && clients > 0 ? 3 : 1;

@@ -1,0 +1,45 @@
+/**
+ * Estimates the fixed cost of an append to the host's log: the time that an append takes however small it is. Larger
+ * appends save this cost, so admission control (log-window.ts) must allow them if it is high. The duration of one large
+ * append cannot tell a slow flush from a low bandwidth, but two appends of different sizes can.
+ *
+ * For example, if 100 kB take 400 ms and 300 kB take 500 ms, then 100 kB cost 50 ms, and the fixed cost is 350 ms.
+ */
+
+/** The log pads every append to whole blocks, so an append of this size costs as much as an empty one. */
+const SMALL_BYTES = 4_096;
+/** Appends whose sizes differ by less than this factor are not compared, because noise would dominate the result. */
+const SIZE_RATIO_MIN = 1.25;
+const SLOWDOWN_MAX = 1.5;
+
+export class FlushCost {
+  /** The estimate in milliseconds, or 0 while it is unknown. */
+  ms = 0;
+  #lastBytes = 0;
+  #lastTookMs = 0;
+  #lastGuessMs = 0;
+  #olderGuessMs = 0;
+
+  onAppend(bytes: number, tookMs: number): void {
+    const guessMs = this.#guessMs(bytes, tookMs);
+    // Take the median of three, because a single append can be slow, such as the first in a new segment. An estimate that
+    // is too high admits a whole backlog, and one that is too low costs throughput.
+    const lowerMs = Math.min(this.#lastGuessMs, this.#olderGuessMs);
+    const higherMs = Math.max(this.#lastGuessMs, this.#olderGuessMs);
+    this.ms = Math.min(higherMs, Math.max(lowerMs, guessMs));
+    this.#olderGuessMs = this.#lastGuessMs;
+    this.#lastGuessMs = guessMs;
+    this.#lastBytes = bytes;
+    this.#lastTookMs = tookMs;
+  }
+
+  #guessMs(bytes: number, tookMs: number): number {
+    if (bytes <= SMALL_BYTES) return tookMs;
+    const isComparable = Math.max(bytes, this.#lastBytes) > SIZE_RATIO_MIN * Math.min(bytes, this.#lastBytes);
+    const slowdown = bytes > this.#lastBytes ? this.#lastTookMs / tookMs : tookMs / this.#lastTookMs;
+    // If the smaller append took much longer, something else delayed it.
+    if (!isComparable || slowdown > SLOWDOWN_MAX) return Math.min(this.ms, tookMs);
+    const msPerByte = Math.max(0, (tookMs - this.#lastTookMs) / (bytes - this.#lastBytes));
+    return Math.max(0, Math.min(this.#lastTookMs, tookMs - msPerByte * bytes));
+  }
+}
