@@ -4,17 +4,17 @@ export {
   EXPORTED_SNAPSHOT,
   type ExportDescription,
   parseExport,
-  uploadedPath,
-  usedIds,
+  uploadPlaceholderPath,
+  usedReplicaIds,
   writeExport,
 } from "./api/index.js";
 export {
-  copiedPayload,
   indexOfPayload,
   isObjectPayload,
+  readSnapshotInventory,
   readStoredObjects,
-  readStoredWork,
-  type StoredWork,
+  rewriteSnapshotForRestore,
+  type SnapshotInventory,
 } from "./objects/admin/backup.js";
 export type { Finding } from "./objects/admin/findings.js";
 export { Rehearsal, type RehearsalReport } from "./objects/admin/rehearsal.js";

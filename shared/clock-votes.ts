@@ -24,7 +24,7 @@ export interface ClockRange {
   readonly toMs: number;
 }
 
-export function countVotes(votes: Iterable<ClockVote>): ClockRange {
+export function medianClockRange(votes: Iterable<ClockVote>): ClockRange {
   const machines = new Map<string, number[]>();
   for (const { machine, offsetMs } of votes) {
     const ofHosts = machines.get(machine) ?? [];

@@ -408,7 +408,7 @@ export function copyError(
 }
 
 /** Creates a DL_ERR_INVALID_ARGUMENT error that carries a machine-readable reason. @internal */
-export function invalidBecause(reason: ErrorReason, detail: string): OpError {
+export function invalidArgumentWithReason(reason: ErrorReason, detail: string): OpError {
   return new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: { reason } });
 }
 
@@ -483,7 +483,7 @@ export function systemCode(value: unknown): string | undefined {
  * Converts an operating system error to DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED, and returns all other errors
  * unchanged. Do not use it for the host's Raft log, whose disk errors are fatal (FatalStorageError).
  */
-export function typedDiskError(value: unknown, what: string, outcome: Outcome = "rejected"): unknown {
+export function toDiskOpError(value: unknown, what: string, outcome: Outcome = "rejected"): unknown {
   if (systemCode(value) === undefined) return value;
   const code = isDiskFull(value) ? "DL_ERR_DISK_FULL" : "DL_ERR_STORAGE_FAILED";
   return new OpError(code, `${what}: ${errorText(value)}`, { outcome, cause: value });

@@ -5,10 +5,10 @@
  */
 
 /** The empty list. Not frozen, because loops that see both frozen and ordinary arrays are slower. */
-export const NONE: readonly never[] = [];
+export const EMPTY_LIST: readonly never[] = [];
 
 /** Returns the list with `item` at its end. A non-empty `list` is changed in place, so it must not be shared. */
-export function pushed<T>(list: readonly T[], item: T): readonly T[] {
+export function pushOrCreate<T>(list: readonly T[], item: T): readonly T[] {
   if (list.length === 0) return [item];
   (list as T[]).push(item);
   return list;
@@ -18,7 +18,7 @@ export function pushed<T>(list: readonly T[], item: T): readonly T[] {
  * Returns a copy of the list with `item` at its end. Use it for short, long-lived lists, for which `push` would reserve
  * sixteen unused slots.
  */
-export function appended<T>(list: readonly T[], item: T): T[] {
+export function copyAndAppend<T>(list: readonly T[], item: T): T[] {
   if (list.length === 0) return [item];
   return list.length === 1 ? [list[0] as T, item] : list.concat([item]);
 }

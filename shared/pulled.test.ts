@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pulled } from "./pulled.js";
+import { producerToIterable } from "./pulled.js";
 
 test("the producer goes at the pace of the reader, and its error ends the loop", async () => {
   const steps: string[] = [];
-  const items = pulled<number>(async (send) => {
+  const items = producerToIterable<number>(async (send) => {
     for (const item of [1, 2]) await send(item).then(() => steps.push(`sent ${item}`));
     throw new Error("broken");
   });
@@ -16,7 +16,7 @@ test("the producer goes at the pace of the reader, and its error ends the loop",
 
 test("when the reader leaves, the open send and all later ones reject", async () => {
   let sends: Promise<unknown[]> | undefined;
-  const items = pulled<number>((send) => {
+  const items = producerToIterable<number>((send) => {
     const failure = (item: number): Promise<unknown> => send(item).catch(String);
     sends = failure(1).then(async (first) => [first, await failure(2)]);
     return sends;

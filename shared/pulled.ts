@@ -5,7 +5,9 @@
  * item, and rejects once the consumer has stopped iterating. The iteration ends when `produce` resolves, and throws
  * when it rejects. Each `send` must be awaited before the next one.
  */
-export async function* pulled<T>(produce: (send: (item: T) => Promise<void>) => Promise<unknown>): AsyncGenerator<T> {
+export async function* producerToIterable<T>(
+  produce: (send: (item: T) => Promise<void>) => Promise<unknown>,
+): AsyncGenerator<T> {
   type Offer = { readonly item: T; readonly taken: () => void; readonly refuse: (error: Error) => void };
   let offer: Offer | undefined;
   let wake = (): void => {};

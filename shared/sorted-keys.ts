@@ -108,7 +108,7 @@ function placeOf(key: string, keys: readonly string[]): number {
 }
 
 /** Merges two sorted sequences. A key that is in both is yielded only once. */
-export function* merged(a: Iterable<string>, b: Iterable<string>, reverse = false): Generator<string> {
+export function* mergeSortedKeys(a: Iterable<string>, b: Iterable<string>, reverse = false): Generator<string> {
   const others = b[Symbol.iterator]();
   let other = others.next();
   for (const key of a) {
@@ -121,7 +121,7 @@ export function* merged(a: Iterable<string>, b: Iterable<string>, reverse = fals
 }
 
 /** The first `limit` keys that `isWanted` accepts. */
-export function firstOf(keys: Iterable<string>, limit: number, isWanted?: (key: string) => boolean): string[] {
+export function takeFirstKeys(keys: Iterable<string>, limit: number, isWanted?: (key: string) => boolean): string[] {
   const first: string[] = [];
   if (limit <= 0) return first;
   for (const key of keys) if (isWanted?.(key) !== false && first.push(key) >= limit) break;

@@ -33,9 +33,9 @@ function defaultOf({ def }, text) {
 }
 
 async function configuration() {
-  const { NO_EFFECT, SCHEMAS, settingsOf } = await load("shared/config/schema.js");
+  const { UNUSED_SETTINGS, SCHEMAS, settingsOf } = await load("shared/config/schema.js");
   // A setting that one kind of process accepts but ignores is listed only in the table of the other kind.
-  const used = (kind) => settingsOf(kind).filter(({ key }) => NO_EFFECT[kind][key] === undefined);
+  const used = (kind) => settingsOf(kind).filter(({ key }) => UNUSED_SETTINGS[kind][key] === undefined);
   const [masters, hosts] = ["master", "nodehost"].map((kind) => new Map(used(kind).map((s) => [s.key, s])));
   const rows = (settings, kind) =>
     settings.map(({ key, help, defaultText }) => [

@@ -10,7 +10,7 @@ import { Shelf, shelfRecord } from "../../test/kit/shelves.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { longTest } from "../../test/kit/volume.js";
 import { HANG_MS } from "../../test/kit/wait.js";
-import { boundOf, boundOfFlag } from "./change-log.js";
+import { parseChangeLogFlag, parseChangeLogSize } from "./change-log.js";
 import { type OpenDeploymentOptions, open } from "./index.js";
 
 const RESTORED = { code: "DL_ERR_CURSOR_EXPIRED", message: /restored or recovered/ };
@@ -37,11 +37,11 @@ async function run(data: string, words: string, ...more: string[]): Promise<stri
 const shelves = (count: number, rows: number) => Array.from({ length: count }, (_, at) => shelfRecord(`${at}`, rows));
 
 test("a bound is a boolean, or a size within the limits", () => {
-  assert.deepEqual([true, false, 1024, "1GiB", "1.5 mb"].map(boundOf), [true, 0, 1024, 2 ** 30, 1.5e6]);
+  assert.deepEqual([true, false, 1024, "1GiB", "1.5 mb"].map(parseChangeLogSize), [true, 0, 1024, 2 ** 30, 1.5e6]);
   for (const wrong of [0, 1023, 2 ** 30 + 1, "64", "7d", "", null, -2048, [2048]])
-    assert.equal(boundOf(wrong), undefined);
-  assert.deepEqual([undefined, true, "on", "off", "2KiB"].map(boundOfFlag), [undefined, true, true, 0, 2048]);
-  assert.throws(() => boundOfFlag("objects.ts"), { code: "DL_ERR_INVALID_ARGUMENT" });
+    assert.equal(parseChangeLogSize(wrong), undefined);
+  assert.deepEqual([undefined, true, "on", "off", "2KiB"].map(parseChangeLogFlag), [undefined, true, true, 0, 2048]);
+  assert.throws(() => parseChangeLogFlag("objects.ts"), { code: "DL_ERR_INVALID_ARGUMENT" });
 });
 
 test("a cursor survives a restart and a split on disk, but not a return to an older copy of the directory", async (t) => {

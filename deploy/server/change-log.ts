@@ -21,7 +21,7 @@ const UNITS: Readonly<Record<string, number>> = {
 };
 
 /** Parses the option `changeLog`. Returns undefined unless the value is a boolean or a valid size. */
-export function boundOf(value: unknown): ChangeLogBound | undefined {
+export function parseChangeLogSize(value: unknown): ChangeLogBound | undefined {
   if (typeof value === "boolean") return value || 0;
   if (typeof value !== "string" && typeof value !== "number") return undefined;
   const [, digits, unit = "b"] = /^(\d+(?:\.\d+)?) ?([a-z]{1,3})?$/.exec(String(value).trim().toLowerCase()) ?? [];
@@ -30,8 +30,8 @@ export function boundOf(value: unknown): ChangeLogBound | undefined {
 }
 
 /** Parses the flag `--change-log`. Returns undefined if it is not given. Throws DL_ERR_INVALID_ARGUMENT. */
-export function boundOfFlag(flag: unknown): ChangeLogBound | undefined {
-  const bound = boundOf(flag === "off" ? false : flag === "on" || flag);
+export function parseChangeLogFlag(flag: unknown): ChangeLogBound | undefined {
+  const bound = parseChangeLogSize(flag === "off" ? false : flag === "on" || flag);
   if (flag === undefined || bound !== undefined) return bound;
   throw invalid(
     `--change-log is followed by ${JSON.stringify(flag)}, expected nothing, on, off, or ${CHANGE_LOG_SIZES}`,

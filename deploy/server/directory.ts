@@ -10,12 +10,12 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import {
   type DirectoryLock,
-  IDENTITY,
+  explainPermissionError,
+  IDENTITY_FILE_NAME,
   lockDirectory,
-  withOwner,
   writeDurably,
 } from "../../nodehost/datadir/host-dir.js";
-import { isOpError, OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { isOpError, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 
@@ -42,15 +42,15 @@ export function servePaths(data: string): { readonly master: string; readonly ho
  * DL_ERR_INVALID_CONFIG for the directory of a master or host.
  */
 export async function lockServeDirectory(data: string): Promise<DirectoryLock> {
-  if (existsSync(join(data, IDENTITY))) {
+  if (existsSync(join(data, IDENTITY_FILE_NAME))) {
     const what = `data is ${data}, the directory of one master or host: run it as before, or give another directory`;
     throw new OpError("DL_ERR_INVALID_CONFIG", what);
   }
   try {
     return await lockDirectory(data);
   } catch (error) {
-    const explained = await withOwner(error);
-    throw isOpError(explained) ? explained : typedDiskError(error, data);
+    const explained = await explainPermissionError(error);
+    throw isOpError(explained) ? explained : toDiskOpError(error, data);
   }
 }
 
@@ -64,7 +64,7 @@ export async function readServeFile(data: string): Promise<ServeFile | undefined
     parsed = JSON.parse(await readFile(path, "utf8"));
   } catch (error) {
     if (systemCode(error) === "ENOENT") return undefined;
-    if (!(error instanceof SyntaxError)) throw await withOwner(error);
+    if (!(error instanceof SyntaxError)) throw await explainPermissionError(error);
   }
   const { version, deploymentId, mode, hadMaster, hadKeyspace } = Object(parsed);
   if (isSafeUint(version) && version > 1) {

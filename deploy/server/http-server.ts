@@ -5,7 +5,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Page } from "../../master/dashboard/index.js";
 import { checkAddress } from "../../nodehost/index.js";
-import { type HttpServer, isOwnName, listen } from "../../shared/access/http.js";
+import { type HttpServer, isAllowedHostName, listen } from "../../shared/access/http.js";
 import { errorText } from "../../shared/errors.js";
 import type { ProcessMetrics } from "./process-metrics.js";
 
@@ -94,7 +94,7 @@ async function answer(options: HttpOptions, request: IncomingMessage, response: 
     }
     default: {
       const asked = request.headers.host ?? "";
-      if (options.pages !== undefined && !isOwnName(asked, [options.address, ...(options.names ?? [])])) {
+      if (options.pages !== undefined && !isAllowedHostName(asked, [options.address, ...(options.names ?? [])])) {
         const names = "an address, localhost, a name without dots, or one of the settings (host, masters)";
         return send(response, 421, `Host is ${JSON.stringify(asked)}, expected ${names}`);
       }

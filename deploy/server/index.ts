@@ -1,18 +1,18 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
 import { warn } from "../../nodehost/api/warn.js";
-import { appOf, definitionsByName } from "../../nodehost/objects/app.js";
+import { createObjectApp, definitionsByName } from "../../nodehost/objects/app.js";
 import { connect, type FeedClient, type ObjectClient } from "../../shared/client/objects/index.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { inEmptyContext } from "../../shared/patches/empty-context.js";
-import { boundOf } from "./change-log.js";
+import { parseChangeLogSize } from "./change-log.js";
 import { MAIN } from "./names.js";
-import { checkOptions, fixedChanges, type OpenDeploymentOptions } from "./open-options.js";
-import { openOrReuse, type Running } from "./reuse.js";
+import { changedImmutableOptions, checkOptions, type OpenDeploymentOptions } from "./open-options.js";
+import { openOrReuse, type ReusableDeployment } from "./reuse.js";
 import { type SingleSettings, securityOf } from "./settings.js";
-import { type SingleAddresses, startSingle } from "./single.js";
+import { type SingleAddresses, startSingleProcess } from "./single.js";
 
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
@@ -62,7 +62,7 @@ async function openDeployment(
   options: OpenDeploymentOptions,
   settings: SingleSettings,
   onClosed: () => void,
-): Promise<Running<OpenDeployment & FeedClient>> {
+): Promise<ReusableDeployment<OpenDeployment & FeedClient>> {
   const {
     shards,
     logger = createFallbackLogger(createRealEnv().now),
@@ -77,14 +77,14 @@ async function openDeployment(
   const onError: ErrorHandler | undefined = options.onError && ((...args) => latest.onError?.(...args));
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
-  const single = await startSingle({
+  const single = await startSingleProcess({
     settings,
-    apps: [appOf(MAIN, definitions)],
+    apps: [createObjectApp(MAIN, definitions)],
     calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,
-    changeLog: boundOf(options.changeLog),
+    changeLog: parseChangeLogSize(options.changeLog),
     logger,
     onFatal: (error) => (latest.onFatal ?? throwUncaught)(error),
   });
@@ -105,8 +105,8 @@ async function openDeployment(
     };
     const update = (next: OpenDeploymentOptions): void => {
       if (replaceAll(definitions, definitionsOf(next))) inEmptyContext(single.redefine);
-      const fixed = fixedChanges(options, next).join(", ");
-      if (fixed !== "" && fixed !== fixedChanges(options, latest).join(", "))
+      const fixed = changedImmutableOptions(options, next).join(", ");
+      if (fixed !== "" && fixed !== changedImmutableOptions(options, latest).join(", "))
         warn(logger, {}, `reuse cannot change ${fixed} of the running deployment: restart the process for that`);
       latest = next;
     };

@@ -3,16 +3,16 @@
  * checks the current state instead of what this start has done, so it also completes a first start that was
  * interrupted.
  */
-import { growthOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
+import { growthSettingsOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { operationCall } from "../../shared/objects/operations.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { appWith, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
+import { appNameForStorage, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
 import type { ChangeLogBound } from "./change-log.js";
 import { markServeFile, readServeFile } from "./directory.js";
 import { DEFAULT_SHARDS, MAIN } from "./names.js";
@@ -26,7 +26,7 @@ const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
 const STEP_LIMIT_MS = 120_000;
 
 /** Master and host of the process, while it starts. */
-export interface Starting {
+export interface StartupContext {
   readonly master: Master;
   readonly host: NodeHost;
   readonly data: string;
@@ -45,7 +45,7 @@ export async function untilMasterLeads(master: Master, signal: AbortSignal): Pro
 }
 
 /** Resolves when the master has registered the host's current incarnation, or has refused its directory. */
-export async function untilHostKnown({ master, host, signal }: Starting): Promise<void> {
+export async function untilHostKnown({ master, host, signal }: StartupContext): Promise<void> {
   await until("the master to register the host", { master, signal }, () => {
     host.campaignAlone();
     const { hosts, featureLevel, scheduler } = master.store.view();
@@ -60,14 +60,15 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
     }
     // The report of a host without shards does not trigger a cycle of the leader loop, so trigger it here.
     if (!isKnown) master.loop.poke();
-    if (faultOf(host) !== "" || record?.removed === true) return true;
+    if (directoryFaultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
     return isKnown && (featureLevel >= FEATURE_LEVEL || isHeld);
   });
   const { hosts, featureLevel } = master.store.view();
   // Tell the host the feature level now. Otherwise the first commands after an upgrade would still run at the old
   // level.
-  if (faultOf(host) === "" && hosts.get(host.hostId)?.removed !== true) await host.learnFeatureLevel(featureLevel);
+  if (directoryFaultOf(host) === "" && hosts.get(host.hostId)?.removed !== true)
+    await host.learnFeatureLevel(featureLevel);
 }
 
 /** The options with which the first start creates the keyspace. */
@@ -77,7 +78,7 @@ interface MainShape {
 }
 
 /** Creates the keyspace at the first start. `address` is that of the admin API. */
-export async function ensureMain(starting: Starting, address: string, shape: MainShape): Promise<void> {
+export async function ensureMainKeyspace(starting: StartupContext, address: string, shape: MainShape): Promise<void> {
   const { shards, storage } = shape;
   const { master, data, warn } = starting;
   const file = await readServeFile(data);
@@ -99,11 +100,11 @@ export async function ensureMain(starting: Starting, address: string, shape: Mai
  * Turns on automatic splitting for an existing keyspace. If an operator has set a shard count, it only warns, because
  * otherwise each restart would undo the operator's change.
  */
-async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Starting["warn"]): Promise<void> {
-  const { wanted } = growthOf(keyspace);
+async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: StartupContext["warn"]): Promise<void> {
+  const { wanted } = growthSettingsOf(keyspace);
   if (wanted === "auto") return;
   if (wanted !== 0) {
-    warn(`shards is auto, but keyspace ${MAIN} was set to ${counted(wanted, "shard")}: ${changeTo("auto")}`);
+    warn(`shards is auto, but keyspace ${MAIN} was set to ${pluralize(wanted, "shard")}: ${changeTo("auto")}`);
     return;
   }
   const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
@@ -116,14 +117,14 @@ async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: Start
   }
 }
 
-function compareShards(keyspace: KeyspaceRecord, shards: number, warn: Starting["warn"]): void {
-  const { createdShards, wanted } = growthOf(keyspace);
+function compareShards(keyspace: KeyspaceRecord, shards: number, warn: StartupContext["warn"]): void {
+  const { createdShards, wanted } = growthSettingsOf(keyspace);
   const { length } = keyspace.ranges;
   if (shards === createdShards || shards === length || shards === wanted) return;
   const has =
     length === createdShards
-      ? `keeps the ${counted(length, "shard")} of its first start`
-      : `has ${counted(length, "shard")}`;
+      ? `keeps the ${pluralize(length, "shard")} of its first start`
+      : `has ${pluralize(length, "shard")}`;
   warn(`shards is ${shards}, but keyspace ${MAIN} ${has}${shards > length ? `: ${changeTo(shards)}` : ""}`);
 }
 
@@ -134,7 +135,11 @@ function changeTo(shards: number | "auto"): string {
 async function createMain(address: string, { shards, storage }: MainShape): Promise<void> {
   const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
   try {
-    await admin.createKeyspace(MAIN, { app: appWith(MAIN, storage), shards: shards ?? DEFAULT_SHARDS, voters: 1 });
+    await admin.createKeyspace(MAIN, {
+      app: appNameForStorage(MAIN, storage),
+      shards: shards ?? DEFAULT_SHARDS,
+      voters: 1,
+    });
   } finally {
     admin.close();
   }
@@ -144,7 +149,7 @@ async function createMain(address: string, { shards, storage }: MainShape): Prom
  * Waits until each shard of the keyspace has applied all its data, or is known not to start. Resolves to the number of
  * those that answer. Warns about the others, which need an operator.
  */
-export async function untilMainAnswers(starting: Starting): Promise<number> {
+export async function waitForMainKeyspace(starting: StartupContext): Promise<number> {
   const { master, host, signal, warn } = starting;
   const readiness = host.watchReadiness();
   const stored = new Set(host.getNodeHostInfo({ skipStateHash: true }).logInfo.map(({ shardId }) => shardId));
@@ -156,10 +161,12 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
   const [answering, asked, problems] = [new Set<ShardId>(), new Set<ShardId>(), new Map<ShardId, string>()];
   const isSettled = (shardId: ShardId): boolean => {
     if (answering.has(shardId)) return true;
-    if (readiness.isStarting(shardId) && host.machineOf(shardId) === undefined && faultOf(host) === "") return false;
+    if (readiness.isStarting(shardId) && host.machineOf(shardId) === undefined && directoryFaultOf(host) === "")
+      return false;
     const isRunning = shardId !== 0 && host.machineOf(shardId) !== undefined;
     const isBroken = isRunning ? host.getShardInfo(shardId, { skipStateHash: true }).fault !== "" : stored.has(shardId);
-    const problem = faultOf(host) || (isBroken ? readiness.why : isRunning ? "" : whyNotStarted(starting, shardId));
+    const problem =
+      directoryFaultOf(host) || (isBroken ? readiness.why : isRunning ? "" : whyNotStarted(starting, shardId));
     if (problem !== "") problems.set(shardId, problem);
     else if (isRunning && !asked.has(shardId) && (host.getLeaderId(shardId)?.leaderId ?? 0) !== 0) {
       asked.add(shardId);
@@ -185,19 +192,19 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
  * Sets the change log size of each shard of the keyspace. Call it when the shards answer. Failures only cause a
  * warning, because a shard that needs an operator must not keep the others from starting.
  */
-export async function ensureChangeLog({ master, host, warn }: Starting, bound: ChangeLogBound): Promise<void> {
+export async function ensureChangeLog({ master, host, warn }: StartupContext, bound: ChangeLogBound): Promise<void> {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];
   const options = { timeoutMs: STEP_LIMIT_MS };
   const calls = ranges.map(({ shardId }) => host.objects?.call(operationCall(shardId, "changeLog", bound), options));
   const failed = (await Promise.allSettled(calls)).filter((result) => result.status === "rejected");
   if (failed.length === 0) return;
   warn(
-    `the change log of ${counted(failed.length, "shard")} of keyspace ${MAIN} stays as it was: ${errorText(failed[0]?.reason)}`,
+    `the change log of ${pluralize(failed.length, "shard")} of keyspace ${MAIN} stays as it was: ${errorText(failed[0]?.reason)}`,
   );
 }
 
 /** Why the master will not start a shard that has no data on the host; empty if it will. */
-function whyNotStarted({ master, host }: Starting, shardId: ShardId): string {
+function whyNotStarted({ master, host }: StartupContext, shardId: ShardId): string {
   const { scheduler, hosts } = master.store.view();
   const record = master.store.shard(shardId);
   if (isRestoring(record) && record?.confirmed === undefined) {
@@ -216,21 +223,21 @@ function whyNotStarted({ master, host }: Starting, shardId: ShardId): string {
 }
 
 /** Describes the part of the keyspace that is not running; empty if all its shards do. */
-export function whyIncomplete({ master, host }: Starting): string {
+export function whyIncomplete({ master, host }: StartupContext): string {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
   if (ranges === undefined) return `keyspace ${MAIN} does not exist`;
   const missing = ranges.filter(({ shardId }) => host.machineOf(shardId) === undefined).length;
   return missing === 0
     ? ""
-    : `${missing} of ${counted(ranges.length, "shard")} of keyspace ${MAIN} ${missing === 1 ? "does" : "do"} not run`;
+    : `${missing} of ${pluralize(ranges.length, "shard")} of keyspace ${MAIN} ${missing === 1 ? "does" : "do"} not run`;
 }
 
 /** Why the host's directory is refused; empty if it is not. */
-export function faultOf(host: NodeHost): string {
+export function directoryFaultOf(host: NodeHost): string {
   return host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault;
 }
 
-interface Wait extends Pick<Starting, "master" | "signal"> {
+interface Wait extends Pick<StartupContext, "master" | "signal"> {
   readonly limitMs?: number;
 }
 
@@ -258,7 +265,7 @@ interface ObjectShard {
  * Returns a warning for each type with objects that this process must refuse, because a newer version of the application
  * wrote them. Call it when the shards answer.
  */
-export function newerObjectWarnings({ master, host }: Starting): string[] {
+export function newerObjectWarnings({ master, host }: StartupContext): string[] {
   const shardIds = new Set<ShardId>(
     master.store
       .view()

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Master } from "../../master/loop/index.js";
 import type { Plan } from "../../master/plan/index.js";
 import type { Metrics } from "../../shared/env/env.js";
-import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
+import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { updateMasterMetrics } from "./master-metrics.js";
 
@@ -16,7 +16,7 @@ function masterOf(world: World, lastPlan?: Plan): Master {
     emptyMasters: { list: () => [] },
     backups: { endedAtMs: { complete: 2_000, failed: 0 }, schedule: { dueAtMs: 9_000 } },
     members: () => [{ reachable: true }, { reachable: false }],
-    slicer: { run: async (work: Sliced<unknown>) => atOnce(work) },
+    slicer: { run: async (work: SteppedComputation<unknown>) => runAllSteps(work) },
     options: { env: { now: () => 0 }, bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
 }

@@ -8,14 +8,14 @@ import type { Master } from "../../master/loop/index.js";
 import {
   type CapacityNotes,
   capacityNotes,
+  countRepeatedMoves,
   findReplacementHosts,
   type PlanView,
-  thrashOf,
 } from "../../master/plan/index.js";
 import { hostFaults } from "../../master/views/host-notes.js";
 import type { LeaderState } from "../../master/views/leader-state.js";
 import { shardFindings } from "../../master/views/shard-views.js";
-import { splitFigures } from "../../master/views/split-figures.js";
+import { collectSplitMetrics } from "../../master/views/split-figures.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
@@ -28,11 +28,11 @@ import { errorText } from "../../shared/errors.js";
 const FORECAST_EVERY_MS = 10_000;
 
 /** State that `updateMasterMetrics` keeps from one Prometheus scrape to the next. */
-export interface Scrapes {
+export interface MetricsScrapeState {
   forecastDueMs?: number;
 }
 
-export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: Scrapes = {}): void {
+export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: MetricsScrapeState = {}): void {
   setBuildInfo(metrics, VERSION);
   const { leading, term } = master.store.leadership();
   const view = master.loop.view();
@@ -71,10 +71,10 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: S
   );
   updateCapacityMetrics(master, metrics, view && plan && { view, plan }, scrapes);
   set("operations_open", "Operations in progress", view?.db.operations.size ?? 0);
-  const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
+  const { moves, again } = view === undefined ? { moves: 0, again: 0 } : countRepeatedMoves(view.db);
   set("moves", "Balancing moves among the recent operations", moves);
   set("moves_again", "Recent balancing moves of a shard already moved in the previous hour", again);
-  const splits = splitFigures(view);
+  const splits = collectSplitMetrics(view);
   set("splits_open", "Splits in progress", splits.open);
   set(
     "split_open_seconds",
@@ -136,7 +136,7 @@ function updateCapacityMetrics(
   master: Master,
   metrics: Metrics,
   leading: LeaderState | undefined,
-  scrapes: Scrapes,
+  scrapes: MetricsScrapeState,
 ): void {
   const { env } = master.options;
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");

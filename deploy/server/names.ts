@@ -11,13 +11,13 @@ export const SHARDS_MAX = 1_024;
  * nobody can connect to this address.
  */
 export const SINGLE_RAFT_ADDRESS = "127.0.0.1:0";
-/** Prefix of a module in the setting `apps`; see `asMain`. */
-export const AS_MAIN = `${MAIN}=`;
+/** Prefix of a module in the setting `apps`; see `mainAppArgument`. */
+export const MAIN_APP_PREFIX = `${MAIN}=`;
 
 /**
  * Returns the argument for `loadApps` that loads the objects of this module as the app `main`, which `drumline serve`
  * runs.
  */
-export function asMain(path: string): string {
-  return `${AS_MAIN}${path}`;
+export function mainAppArgument(path: string): string {
+  return `${MAIN_APP_PREFIX}${path}`;
 }

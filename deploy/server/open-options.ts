@@ -6,11 +6,11 @@ import { tlsFilesIn } from "../../shared/config/tls-directory.js";
 import type { Logger } from "../../shared/env/env.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
-import type { Names } from "../../shared/input/option-names.js";
+import type { OptionNames } from "../../shared/input/option-names.js";
 import { unknownFields } from "../../shared/input/option-names.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
-import { boundOf, CHANGE_LOG_SIZES } from "./change-log.js";
+import { CHANGE_LOG_SIZES, parseChangeLogSize } from "./change-log.js";
 import { SHARDS_MAX } from "./names.js";
 import { SINGLE_DEFAULTS, type SingleSettings } from "./settings.js";
 
@@ -103,7 +103,7 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly onFatal?: ((error: unknown) => void) | undefined;
 }
 
-const SETTINGS: Names<OpenSettings> = {
+const SETTINGS: OptionNames<OpenSettings> = {
   ...{ ports: true, host: true, listenHost: true, objectsPort: true, objectsHosts: true, objectsOrigins: true },
   objectsShowKeys: true,
   objectsEffects: true,
@@ -117,7 +117,7 @@ const SETTINGS: Names<OpenSettings> = {
     backupKeep: true,
   },
 };
-const OPTIONS: Names<OpenDeploymentOptions> = {
+const OPTIONS: OptionNames<OpenDeploymentOptions> = {
   ...SETTINGS,
   ...{
     objects: true,
@@ -162,7 +162,7 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
 }
 
 /** The options in which a later `open` differs from the first, and that a running deployment cannot change. */
-export function fixedChanges(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
+export function changedImmutableOptions(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
   return (Object.keys(OPTIONS) as (keyof OpenDeploymentOptions)[]).filter((key) => {
     if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;
     if (key === "onError") return first.onError === undefined && later.onError !== undefined;
@@ -191,7 +191,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   const isCount = (n: unknown): boolean => Number.isInteger(n) && Number(n) >= 1 && Number(n) <= SHARDS_MAX;
   expect("shards", `an integer from 1 to ${SHARDS_MAX}, or "auto"`, (n) => n === "auto" || isCount(n));
   expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
-  expect("changeLog", `true, false, or ${CHANGE_LOG_SIZES}`, (value) => boundOf(value) !== undefined);
+  expect("changeLog", `true, false, or ${CHANGE_LOG_SIZES}`, (value) => parseChangeLogSize(value) !== undefined);
   integer("commandLimitMs", 0, TIMER_MS_MAX);
   integer("effectsFinishMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);

@@ -15,7 +15,7 @@ import { CALLS, statusOf } from "../../shared/wire/index.js";
  * Returns an in-memory connection to a host in this process. Returns undefined if the host must see the certificate of
  * each caller.
  */
-export function ownHostOf({
+export function inProcessHostOf({
   apiAddress,
   serveLocal,
 }: Pick<NodeHost, "apiAddress" | "serveLocal">): OwnHost | undefined {

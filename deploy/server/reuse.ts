@@ -13,7 +13,7 @@ import type { OpenDeploymentOptions } from "./open-options.js";
 const ENTRIES = Symbol.for("drumline.openDeployments");
 
 /** A deployment that has opened. */
-export interface Running<Client> {
+export interface ReusableDeployment<Client> {
   readonly client: Client;
   /**
    * Switches the running deployment to the object definitions and error handlers of these options. If it throws
@@ -24,7 +24,7 @@ export interface Running<Client> {
   closing(): Promise<void> | undefined;
 }
 
-type Entry<Client> = Promise<Running<Client>>;
+type Entry<Client> = Promise<ReusableDeployment<Client>>;
 
 /**
  * Opens the deployment in `data`, or with `reuse` returns the client of the deployment that is already open there.

@@ -9,12 +9,12 @@ import type { NodeHost } from "../../nodehost/index.js";
 import type { HttpServer } from "../../shared/access/http.js";
 import type { Env } from "../../shared/env/env.js";
 import { startHttpServer } from "./http-server.js";
-import { type Scrapes, updateMasterMetrics } from "./master-metrics.js";
+import { type MetricsScrapeState, updateMasterMetrics } from "./master-metrics.js";
 import { ProcessMetrics } from "./process-metrics.js";
 import type { Port } from "./settings.js";
 
 /** The parts that have started so far. */
-export interface Started {
+export interface StartedParts {
   master?: Master;
   admin?: AdminService;
   host?: NodeHost;
@@ -23,10 +23,10 @@ export interface Started {
 }
 
 /** Starts the HTTP server. Resolves to the server, and to an environment whose metrics it serves. */
-export async function startSingleHttp(port: Port, plain: Env, started: Started): Promise<[HttpServer, Env]> {
+export async function startSingleHttp(port: Port, plain: Env, started: StartedParts): Promise<[HttpServer, Env]> {
   const registry = new ProcessMetrics();
   const env = { ...plain, metrics: registry };
-  const scrapes: Scrapes = {};
+  const scrapes: MetricsScrapeState = {};
   const server = await startHttpServer({
     address: port.listen,
     names: [port.address],

@@ -25,20 +25,20 @@ import type { ChangeLogBound } from "./change-log.js";
 import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
 import { openHost, openObjectsPort } from "./host.js";
 import {
+  directoryFaultOf,
   ensureChangeLog,
-  ensureMain,
-  faultOf,
+  ensureMainKeyspace,
   newerObjectWarnings,
   untilHostKnown,
-  untilMainAnswers,
   untilMasterLeads,
+  waitForMainKeyspace,
   whyIncomplete,
 } from "./main-keyspace.js";
 import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
 import { noNetwork } from "./no-network.js";
-import { ownHostOf } from "./own-host.js";
+import { inProcessHostOf } from "./own-host.js";
 import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
-import type { Started } from "./single-http.js";
+import type { StartedParts } from "./single-http.js";
 import { makeSockets, type Sockets } from "./sockets.js";
 
 /** Timeout of the shutdown. It is longer than the timeouts with which the host and the master close their own parts. */
@@ -50,7 +50,7 @@ const CLOSE_LIMIT_MS = 150_000;
 const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;
 
-/** What `startSingle` runs. */
+/** What `startSingleProcess` runs. */
 export interface SingleOptions {
   readonly settings: SingleSettings;
   /** The apps that the host offers. If an app of objects is named `main`, the keyspace `main` is created for it. */
@@ -82,7 +82,7 @@ export interface SingleAddresses {
 }
 
 /** A deployment that runs in this process. */
-export interface Single {
+export interface SingleProcessDeployment {
   readonly addresses: SingleAddresses;
   readonly deploymentId: number;
   readonly hostId: string;
@@ -103,19 +103,19 @@ interface Context {
   readonly deploymentId: number;
   readonly sockets: Sockets;
   readonly cleanup: CleanupStack;
-  readonly started: Started;
+  readonly started: StartedParts;
 }
 
 /**
  * Starts a single-process deployment. Resolves when the shards of the keyspace answer. If it rejects, everything is
  * closed again.
  */
-export async function startSingle(options: SingleOptions): Promise<Single> {
+export async function startSingleProcess(options: SingleOptions): Promise<SingleProcessDeployment> {
   const settings = withDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
   checkSettings(settings, env);
   const cleanup = new CleanupStack();
-  const started: Started = { notReady: () => "starting" };
+  const started: StartedParts = { notReady: () => "starting" };
   const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
   let closing: Promise<void> | undefined;
   const close = (): Promise<void> => {
@@ -179,7 +179,7 @@ async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { rand
   return deploymentId;
 }
 
-async function startParts(plain: Context): Promise<Omit<Single, "close">> {
+async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment, "close">> {
   const { options, settings, deploymentId, sockets, started } = plain;
   const { signal = new AbortController().signal } = options;
   const { http, env } = await openHttp(plain);
@@ -198,9 +198,9 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   const starting = { master, host, data: settings.data, signal, warn: (text: string) => void problems.push(text) };
   await untilHostKnown(starting);
   const hasObjects = options.apps.some((app) => app.name === MAIN && isObjectApp(app));
-  if (hasObjects) await ensureMain(starting, sockets.master, options);
+  if (hasObjects) await ensureMainKeyspace(starting, sockets.master, options);
   else if (master.store.view().keyspaces.has(MAIN)) problems.push(`keyspace ${MAIN} stays stopped without its module`);
-  const answering = hasObjects ? await untilMainAnswers(starting) : 0;
+  const answering = hasObjects ? await waitForMainKeyspace(starting) : 0;
   if (answering === 0 && options.needsObjects === true) {
     const next = "drumline serve can still start on this directory, so that you can run the commands that repair it";
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
@@ -211,14 +211,15 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   await options.onHostOpen?.(host, env);
   const readiness = host.watchReadiness();
   started.notReady = () =>
-    faultOf(host) || (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyIncomplete(starting) : ""));
+    directoryFaultOf(host) ||
+    (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyIncomplete(starting) : ""));
   const { backupDir: directory, backupSchedule: expression, backupKeep: keep, scrubSchedule: scrub } = settings;
   const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
   const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });
   plain.cleanup.add("schedules", async () => schedules.close());
   const addresses = { api: host.apiAddress, admin, http, objects };
   const redefine = (): void => host.objects?.redefine?.();
-  return { addresses, deploymentId, hostId: host.hostId, env, ownHost: ownHostOf(host), redefine };
+  return { addresses, deploymentId, hostId: host.hostId, env, ownHost: inProcessHostOf(host), redefine };
 }
 
 /**

@@ -8,7 +8,7 @@ import { NODE_HOST_ROLES } from "../../nodehost/grpc/permissions.js";
 import { Access, Guard } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { covers, ROLES, type Role } from "../../shared/tls/index.js";
+import { ROLES, type Role, roleIncludes } from "../../shared/tls/index.js";
 import { CALLS, callUnary, MASTER_SERVICE, type Method, NODE_HOST_SERVICE, serve } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import type { Master } from "../loop/index.js";
@@ -91,7 +91,7 @@ for (const [name, service, roles] of SERVICES) {
         const needed = needs[method];
         assert.ok(needed !== undefined, method);
         const refusal = await refusalBy(client, definition);
-        if (covers(role, needed)) assert.equal(refusal, undefined, `${method} as ${role}`);
+        if (roleIncludes(role, needed)) assert.equal(refusal, undefined, `${method} as ${role}`);
         else assert.match(refusal ?? "let in", new RegExp(`needs role ${needed}; ${role}er has role ${role}$`), method);
       }
     }

@@ -5,7 +5,7 @@
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
 import { Access, CallLimits, demandRole, Guard, portWarning } from "../../shared/access/index.js";
-import { publicServer } from "../../shared/bus/index.js";
+import { serverWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -13,26 +13,26 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import { GRPC_OPTIONS, type Handlers, MASTER_SERVICE, serve } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import { capacityNotes } from "../plan/index.js";
-import { keyspaceFigures, summaryOf } from "../views/keyspace-views.js";
+import { collectKeyspaceStats, summaryOf } from "../views/keyspace-views.js";
 import type { LeaderState } from "../views/leader-state.js";
-import { planShown } from "../views/plan-view.js";
-import { protectionOf } from "../views/protection.js";
+import { buildPlanReply } from "../views/plan-view.js";
+import { backupAndCertificateStatus } from "../views/protection.js";
 import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
 import { eventList, hostList, operationList, statusOf } from "../views/views.js";
 import { checkForce, MASTER_ROLES } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
-import { downloadBackup, getBackup, ownCalls, runBackup } from "./backup-calls.js";
+import { downloadBackup, getBackup, localMasterHandlers, runBackup } from "./backup-calls.js";
 import { listBackups, readBackup } from "./backup-files.js";
 import { createShards } from "./create-shards.js";
 import type { DashboardContext } from "./dashboard/dashboard-overview.js";
-import { look } from "./dashboard/dashboard-queries.js";
+import { answerDashboardQuery } from "./dashboard/dashboard-queries.js";
 import { Forwarder } from "./forward.js";
 import { type AdminContext, acknowledgeLoss, setHostState } from "./host-admin.js";
 import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
 import { setLimits } from "./limits.js";
 import { changeMasters } from "./master-admin.js";
 import { recoverShards } from "./recover-shards.js";
-import { checkConfirmed, confirmRecovery } from "./recovery.js";
+import { checkRecoveryConfirmed, confirmRecovery } from "./recovery.js";
 import { restoreCopy, resumeCopy } from "./restore-keyspace.js";
 import { restoreShards } from "./restore-shards.js";
 import {
@@ -107,7 +107,7 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   };
   const queryDashboard = async (question: string): Promise<string> => {
     const own = leadingOf(master);
-    if (own !== undefined) return await look(dashboardContextOf(master, own), question);
+    if (own !== undefined) return await answerDashboardQuery(dashboardContextOf(master, own), question);
     const context = { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS), metadata: new Metadata() };
     return (await forwarder.forward(MASTER_SERVICE.look, { question }, context)).json;
   };
@@ -119,7 +119,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
   const leading = (): LeaderState | undefined => leadingOf(master);
   // The status lists the NATS servers of this master, even if the call is forwarded to the leader. The leader's list
   // may contain a loopback address, which is valid only on the leader's machine.
-  const natsServers = (options.nats ?? []).flatMap((server) => publicServer(server) ?? []);
+  const natsServers = (options.nats ?? []).flatMap((server) => serverWithoutCredentials(server) ?? []);
   return {
     // `status` is the only call that must succeed without a leader, so that it can report that there is no leader.
     async status(request, context) {
@@ -143,7 +143,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
       const capacity = own && (await master.slicer.run(capacityNotes(own.view, own.plan), "urgent"));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
-      const keyspaces = own ? (await master.slicer.run(keyspaceFigures(own.view), "urgent")).map(summaryOf) : [];
+      const keyspaces = own ? (await master.slicer.run(collectKeyspaceStats(own.view), "urgent")).map(summaryOf) : [];
       return {
         ...statusOf(master, version, { leading: own, counts, capacity, why: "" }),
         natsServers,
@@ -162,16 +162,16 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
     }),
     listEvents: forwarder.atLeader(MASTER_SERVICE.listEvents, leading, (request, { view }) => eventList(view, request)),
     createShard: forwarder.atLeader(MASTER_SERVICE.createShard, leading, (request, { view }, { signal }) => {
-      checkConfirmed(view);
+      checkRecoveryConfirmed(view);
       return createShards({ env, master, settings, signal }, request);
     }),
-    getPlan: forwarder.atLeader(MASTER_SERVICE.getPlan, leading, (request, own) => planShown(own, request)),
+    getPlan: forwarder.atLeader(MASTER_SERVICE.getPlan, leading, (request, own) => buildPlanReply(own, request)),
     look: forwarder.atLeader(MASTER_SERVICE.look, leading, async ({ question }, own) => {
-      return { json: await look(dashboardContextOf(master, own), question) };
+      return { json: await answerDashboardQuery(dashboardContextOf(master, own), question) };
     }),
     ...mutatingHandlers(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
-    ...ownCalls(master, options.backupDir),
+    ...localMasterHandlers(master, options.backupDir),
   };
 }
 
@@ -207,7 +207,7 @@ function mutatingHandlers(
 ): Pick<Handlers<typeof MASTER_SERVICE>, MutatingCalls> {
   const at = ({ view }: LeaderState): AdminContext => ({ env, master, view });
   const sure = (own: LeaderState): AdminContext => {
-    checkConfirmed(own.view);
+    checkRecoveryConfirmed(own.view);
     return at(own);
   };
   const setAtLeader = forwarder.atLeader(MASTER_SERVICE.setHostState, leading, (r, own) => setHostState(at(own), r));
@@ -280,7 +280,7 @@ function backupCalls(
       return downloadBackup(at(own), request.mastersOnly, context.signal);
     },
     restoreCopy: forwarder.atLeader(service.restoreCopy, leading, (r, own) => {
-      checkConfirmed(own.view);
+      checkRecoveryConfirmed(own.view);
       return restoreCopy(at(own), own, settings, r);
     }),
     resumeCopy: forwarder.atLeader(service.resumeCopy, leading, (r, own) => resumeCopy(at(own), r)),
@@ -300,5 +300,10 @@ function leadingOf(master: Master): LeaderState | undefined {
 function dashboardContextOf(master: Master, leading: LeaderState): DashboardContext {
   const { deploymentId, timing } = master.options;
   const about = { deploymentId, masterId: master.replicaId, masters: master.members(), downAfterMs: timing.downMs };
-  return { ...leading, slicer: master.slicer, about, protection: () => protectionOf(master, leading.view) };
+  return {
+    ...leading,
+    slicer: master.slicer,
+    about,
+    protection: () => backupAndCertificateStatus(master, leading.view),
+  };
 }

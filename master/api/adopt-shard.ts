@@ -37,7 +37,7 @@ export async function adoptShard(context: AdminContext, settings: ReplicaSetting
     throw new OpError("DL_ERR_SHARD_EXISTS", `${what}: rename it with shard change`);
   }
   if (known !== undefined) return { adopted: false, plan: [`shard ${shardId} already exists`] };
-  const found = adoptionOf(view, shardId, settings);
+  const found = buildAdoptEntry(view, shardId, settings);
   if (found === undefined) {
     const runs = view.reports.replicasOf(shardId).length > 0;
     if (!runs) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no reachable host runs shard ${shardId}`);
@@ -80,7 +80,7 @@ export function membersText(m: Membership): string {
  * Builds the record with which a shard is adopted, from the newest membership that any of its replicas reports. Returns
  * undefined if no report contains both a membership and an app.
  */
-export function adoptionOf(view: PlanView, shardId: ShardId, settings: ReplicaSettings): AdoptEntry | undefined {
+export function buildAdoptEntry(view: PlanView, shardId: ShardId, settings: ReplicaSettings): AdoptEntry | undefined {
   let best: { readonly membership: Membership; readonly app: string } | undefined;
   for (const { info } of view.reports.replicasOf(shardId)) {
     if (info?.membership === undefined || info.fault !== "" || info.membership.voters.size === 0) continue;

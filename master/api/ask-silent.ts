@@ -11,7 +11,7 @@ import type { AdminContext } from "./host-admin.js";
  * Probes the silent hosts of these shards' members, and resolves to a new view that includes the results. Rejects with
  * DL_ERR_NOT_LEADER.
  */
-export async function askSilentMembers(
+export async function probeSilentMemberHosts(
   { master, view }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<PlanView> {

@@ -1,6 +1,6 @@
 /** The reason and the author of a command, which are recorded with every change. */
 import { invalid } from "../../shared/input/arguments.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 
 const REASON_MAX = 300;
 const BY_MAX = 100;
@@ -27,11 +27,11 @@ function check(name: string, text: string, max: number): void {
 }
 
 /** Formats a count with at most five reasons, for example "3 members (shard 1: reason; shard 2: reason; …)". */
-export function listed(
+export function formatCountWithReasons(
   reasons: readonly { readonly shardId: number; readonly text: string }[],
   noun: "member" | "shard",
 ): string {
   const texts = reasons.slice(0, 5).map(({ shardId, text }) => `shard ${shardId}: ${text}`);
   const rest = reasons.length > texts.length ? `; and ${reasons.length - texts.length} more` : "";
-  return `${counted(reasons.length, noun)} (${texts.join("; ")}${rest})`;
+  return `${pluralize(reasons.length, noun)} (${texts.join("; ")}${rest})`;
 }

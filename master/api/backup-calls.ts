@@ -5,7 +5,7 @@
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { pulled } from "../../shared/pulled.js";
+import { producerToIterable } from "../../shared/pulled.js";
 import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
 import { type BackupOperation, type BackupResult, type DownloadPart, downloadTarget } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
@@ -56,7 +56,7 @@ function replyOf({ id, directory, progress, outcome }: BackupOperation) {
 export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal) {
   const { env, master } = context;
   let operation: BackupOperation | undefined;
-  const parts = pulled<DownloadPart>((send) => {
+  const parts = producerToIterable<DownloadPart>((send) => {
     operation = master.backups.begin(mastersOnly, () => downloadTarget(env, send, signal));
     return operation.ended;
   });
@@ -77,7 +77,7 @@ function describeMaster({ backups, certificates }: Master) {
  * Returns the handlers of the calls about this master's local state, such as the backups on its disk. Every master
  * answers these calls itself, whether it leads or not.
  */
-export function ownCalls(
+export function localMasterHandlers(
   master: Master,
   backupDir: string | undefined,
 ): Pick<Handlers<typeof MASTER_SERVICE>, OwnCalls> {

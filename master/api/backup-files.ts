@@ -12,7 +12,7 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import { isRunName, listRuns, MANIFEST, STARTED } from "../backup/index.js";
+import { isBackupName, listStoredBackups, MANIFEST, STARTED_FILE_NAME } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
@@ -60,13 +60,14 @@ export async function listOwnBackups(master: Master, backupDir: string | undefin
   if (given !== "" && !path.isAbsolute(given)) throw invalid(`directory is ${given}, expected an absolute path`);
   const files = createRealFiles();
   const found = directory !== "" && (await files.exists(directory));
-  const stored = found ? await listRuns(files, directory).catch(unreadable(master, directory)) : [];
+  const stored = found ? await listStoredBackups(files, directory).catch(unreadable(master, directory)) : [];
   const byId = new Map(stored.map((run) => [run.id, run]));
   for (const { id, directory: own, mastersOnly, progress, outcome } of master.backups.recent) {
     if (given !== "" && !byId.has(id)) continue;
     const known = { id, directory: own, mastersOnly, shards: progress.total, saved: progress.done };
     if (outcome === undefined) byId.set(id, { ...known, state: "running" });
-    else if (own !== "" && (await files.exists(own))) for (const run of await listRuns(files, own)) byId.set(id, run);
+    else if (own !== "" && (await files.exists(own)))
+      for (const run of await listStoredBackups(files, own)) byId.set(id, run);
     else if ("error" in outcome) byId.set(id, { ...known, state: "interrupted" });
     else if (own === "") {
       const { failed } = outcome.result;
@@ -83,7 +84,7 @@ function baseOf(master: Master, backupDir: string): string {
 /** Removes one backup of this deployment from `backupDir`. The leading master calls this to delete old backups. */
 export async function removeOwnBackup(master: Master, backupDir: string | undefined, id: string) {
   if (backupDir === undefined) throw invalid(`master ${master.replicaId} has no backupDir`);
-  if (!isRunName(id)) throw invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
+  if (!isBackupName(id)) throw invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
   const directory = path.join(baseOf(master, backupDir), id);
   await createRealFiles()
     .remove(directory)
@@ -127,7 +128,7 @@ export async function readOwnBackup(master: Master, { path: file, offset }: Read
     if (!(await files.exists(file))) {
       const run = path.resolve(file, path.basename(file) === MANIFEST ? ".." : "../..");
       const names = await files.list(run);
-      return { found: false, hasBackup: names.includes(MANIFEST) || names.includes(STARTED) };
+      return { found: false, hasBackup: names.includes(MANIFEST) || names.includes(STARTED_FILE_NAME) };
     }
     const handle = await files.open(file, { readOnly: true });
     const data = new Uint8Array(LIMITS.backupPieceBytes);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { Slicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import type { Master } from "../loop/index.js";
@@ -52,7 +52,7 @@ test("three hosts of which one is dead accept a new shard, but no restore from a
   world.run(TIMING.disconnectedMs);
   assert.match((await create(world)).plan.join(), /voters on h[23], h[23], h1$/);
   const env = createRealEnv();
-  const context = { env, master: { slicer: new Slicer(env, 100) }, view: world.view() } as AdminContext;
+  const context = { env, master: { slicer: new TimeSlicer(env, 100) }, view: world.view() } as AdminContext;
   const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
   const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
   await assert.rejects(restoreCopy(context, {} as LeaderState, SETTINGS, request), /2 of 3 voters placed/);

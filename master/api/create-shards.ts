@@ -4,23 +4,23 @@
  * number and the requested count. Repeating an interrupted call creates only the missing shards.
  */
 
-import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
+import { INITIAL_SHARD_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   type MasterView,
-  type ReplicaPlace,
+  type ReplicaLocation,
   type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
   sameSpec,
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { hostWarnings, type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
+import { hostCapacityWarnings, type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
 
 const VOTERS_MAX = 7;
 const NON_VOTINGS_MAX = 64;
@@ -76,7 +76,7 @@ export async function createShards(context: CreateContext, request: CreateReques
   if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), shardRequests, env), ...reply.plan] };
   const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
-  const commit = async ({ clientKey, spec }: ShardRequest, places: readonly ReplicaPlace[]): Promise<ShardId> => {
+  const commit = async ({ clientKey, spec }: ShardRequest, places: readonly ReplicaLocation[]): Promise<ShardId> => {
     // Skip the command if the shard exists: it would return the same id, but record the event `shard.created` again.
     const made = madeWith(master.store.view(), clientKey);
     if (made !== undefined && !made.tombstone && sameSpec(made.spec, spec)) return made.shardId;
@@ -89,12 +89,12 @@ export async function createShards(context: CreateContext, request: CreateReques
       throw new OpError("DL_ERR_CANCELED", `${reply.shardIds.length} of ${shardRequests.length} made`);
     const places = isKnown(shardRequest)
       ? []
-      : placesFor(viewOf(master), shardRequest.spec, env.random.int(0x7fffffff));
+      : chooseReplicaHosts(viewOf(master), shardRequest.spec, env.random.int(0x7fffffff));
     for (const { hostId } of places) hostIds.add(hostId);
     reply.shardIds.push(await commit(shardRequest, places));
   }
   master.loop.poke();
-  return { ...reply, created, plan: [...reply.plan, ...hostWarnings(master.reports, hostIds)] };
+  return { ...reply, created, plan: [...reply.plan, ...hostCapacityWarnings(master.reports, hostIds)] };
 }
 
 function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
@@ -112,7 +112,7 @@ export function withDefaults(
   existing: ShardSpec | undefined,
 ): ShardDefaults {
   const { defaulted = [] } = request;
-  const members = replaced(request, defaulted, existing ?? db.shardDefaults ?? INITIAL_DEFAULTS);
+  const members = withFieldsFrom(request, defaulted, existing ?? db.shardDefaults ?? INITIAL_SHARD_DEFAULTS);
   const problem = membersProblem(members);
   if (problem !== undefined && problem !== membersProblem(request)) {
     throw invalid(`${problem}; defaults were used for ${defaulted.join(", ")}: see drumline shard defaults`);
@@ -124,7 +124,7 @@ export function withDefaults(
  * Returns a copy of `base` in which the given `fields` have the values of `from`. Throws DL_ERR_INVALID_ARGUMENT for an
  * unknown field.
  */
-export function replaced(base: ShardDefaults, fields: readonly string[], from: ShardDefaults): ShardDefaults {
+export function withFieldsFrom(base: ShardDefaults, fields: readonly string[], from: ShardDefaults): ShardDefaults {
   const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
   if (unknown !== undefined) throw invalid(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
   const of = <Field extends keyof ShardDefaults>(field: Field) => (fields.includes(field) ? from : base)[field];
@@ -188,7 +188,7 @@ function membersProblem(members: ShardDefaults): string | undefined {
   if (voters < 1 || voters > VOTERS_MAX) return `voters is ${voters}, expected 1 to ${VOTERS_MAX}`;
   if (nonVotings > NON_VOTINGS_MAX) return `non_votings is ${nonVotings}, expected 0 to ${NON_VOTINGS_MAX}`;
   const most = Math.min(WITNESSES_MAX, voters - 1);
-  if (witnesses > most) return `witnesses is ${witnesses}, expected 0 to ${most} beside ${counted(voters, "voter")}`;
+  if (witnesses > most) return `witnesses is ${witnesses}, expected 0 to ${most} beside ${pluralize(voters, "voter")}`;
   return rulesProblem(members);
 }
 
@@ -198,7 +198,7 @@ export function quorumAdvice({ voters, witnesses }: Pick<ShardSpec, "voters" | "
   if (votes % 2 === 1) return [];
   const survived = votes / 2 - 1;
   const now = survived === 0 ? "when either fails the shard stops" : `${survived} may fail, as with ${votes - 1}`;
-  return [`${counted(votes, "member votes", "members vote")}: ${now}; with ${votes + 1}, ${survived + 1} may fail`];
+  return [`${pluralize(votes, "member votes", "members vote")}: ${now}; with ${votes + 1}, ${survived + 1} may fail`];
 }
 
 /** Settings that are missing (0 in the message) get the master's defaults. */
@@ -232,7 +232,7 @@ function checkKey(db: MasterView, key: string, shardRequests: readonly ShardRequ
     if (!db.clientKeys.has(keyOf(key, 1, count))) continue;
     throw new OpError(
       "DL_ERR_SHARD_EXISTS",
-      `key ${key} was used for ${counted(count, "shard")}, now for ${shardRequests.length}`,
+      `key ${key} was used for ${pluralize(count, "shard")}, now for ${shardRequests.length}`,
     );
   }
 }
@@ -246,12 +246,12 @@ function keyOf(key: string, n: number, count: number): string {
  * Chooses the hosts for the replicas of a new shard. Throws DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or
  * DL_ERR_NOT_PLACEABLE.
  */
-export function placesFor(
+export function chooseReplicaHosts(
   view: PlanView,
   spec: ShardSpec,
   seed: number,
   acceptsAbsent = true,
-): readonly ReplicaPlace[] {
+): readonly ReplicaLocation[] {
   const apps = new Set([...view.db.hosts.values()].filter((h) => !h.removed).flatMap((h) => h.apps));
   if (apps.size > 0 && !apps.has(spec.app)) {
     throw new OpError("DL_ERR_APP_UNKNOWN", `${spec.app}, the hosts have ${[...apps].sort().join(", ")}`);
@@ -269,7 +269,7 @@ export function placesFor(
  */
 function dryRun(view: PlanView, shardRequests: readonly ShardRequest[], env: Env): string[] {
   return shardRequests.map(({ spec }, n) => {
-    const places = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
+    const places = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const name = spec.name === "" ? "" : ` (${spec.name})`;
     return `shard ${view.db.nextShardId + n}${name}: voters on ${places.join(", ")}`;
   });

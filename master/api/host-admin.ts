@@ -7,14 +7,14 @@
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import type { Sliced } from "../../shared/scheduling/sliced.js";
-import { counted } from "../../shared/text/count.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { type DrainForecast, forecastAbsence, forecastDrain, type PlanView } from "../plan/index.js";
-import { hostsShown } from "../views/views.js";
-import { type Audit, auditText, listed } from "./audit.js";
+import { type DrainForecast, forecastDrain, forecastQuorumLoss, type PlanView } from "../plan/index.js";
+import { toHostMessages } from "../views/views.js";
+import { type Audit, auditText, formatCountWithReasons } from "./audit.js";
 
 const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
@@ -51,7 +51,7 @@ type Chosen = readonly HostRecord[];
  */
 export async function setHostState(context: AdminContext, request: HostStateRequest) {
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
-  const hosts = chosenHosts(context.view, given);
+  const hosts = resolveHostRecords(context.view, given);
   if (Object.keys(request.labels).length > 0)
     throw invalid("labels cannot be set by this request: set them in the host's configuration");
   const { commands, plan, against } = await context.master.slicer.run(changeOf(context, request, hosts), "urgent");
@@ -60,7 +60,7 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   const lines =
     against === "" ? [...plan] : [...plan, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
   const view = context.master.loop.view() ?? context.view;
-  const shown = hostsShown(view, hosts);
+  const shown = toHostMessages(view, hosts);
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };
 }
 
@@ -69,7 +69,7 @@ async function give({ master }: AdminContext, commands: readonly Command[]): Pro
   master.loop.poke();
 }
 
-export function chosenHosts(view: PlanView, hostIds: readonly string[]): Chosen {
+export function resolveHostRecords(view: PlanView, hostIds: readonly string[]): Chosen {
   const unique = [...new Set(hostIds)];
   if (unique.length === 0 || unique.length > HOSTS_MAX) {
     throw invalid(`${unique.length} hosts are named, expected 1 to ${HOSTS_MAX}`);
@@ -82,7 +82,7 @@ export function chosenHosts(view: PlanView, hostIds: readonly string[]): Chosen 
   });
 }
 
-function* changeOf(context: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
+function* changeOf(context: AdminContext, request: HostStateRequest, hosts: Chosen): SteppedComputation<HostChange> {
   switch (request.wanted) {
     case "none":
       return backInUse(context, request, hosts);
@@ -113,7 +113,11 @@ function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chos
   return { commands, plan, against: "" };
 }
 
-function* maintenance({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
+function* maintenance(
+  { env, view }: AdminContext,
+  request: HostStateRequest,
+  hosts: Chosen,
+): SteppedComputation<HostChange> {
   const { durationMs } = request;
   if (durationMs < 1 || durationMs > MAINTENANCE_MAX_MS) {
     throw invalid(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
@@ -122,13 +126,14 @@ function* maintenance({ env, view }: AdminContext, request: HostStateRequest, ho
   const atMs = env.wallClockMs();
   const untilMs = Math.round(atMs + durationMs);
   const away = [...hosts.map((h) => h.hostId), ...inMaintenance(view)];
-  const lost = yield* forecastAbsence(view, view.detector.effectiveMs, away);
+  const lost = yield* forecastQuorumLoss(view, view.detector.effectiveMs, away);
   const time = `${Math.round(durationMs / 1_000)} s`;
   const commands = hosts.map(({ hostId }): Command => {
     return { kind: "setMaintenance", hostId, untilMs, reason, atMs };
   });
   const plan = hosts.map(({ hostId }) => `${hostId}: leaders move away; its replicas are not replaced for ${time}`);
-  const against = lost.length === 0 ? "" : `without these hosts ${listed(lost, "shard")} would have no quorum`;
+  const against =
+    lost.length === 0 ? "" : `without these hosts ${formatCountWithReasons(lost, "shard")} would have no quorum`;
   return { commands, plan, against };
 }
 
@@ -137,7 +142,7 @@ function inMaintenance(view: PlanView): HostId[] {
   return now.map((h) => h.hostId);
 }
 
-function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
+function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): SteppedComputation<HostChange> {
   const hostIds = hosts.map((h) => h.hostId);
   const reason = auditText(request);
   const all = [...new Set([...hostIds, ...[...view.db.hosts.values()].filter(isDraining).map((h) => h.hostId)])];
@@ -153,12 +158,12 @@ function isDraining(host: HostRecord): boolean {
 }
 
 function drainLines({ members, arrivals, crowded, blocked, delayed }: DrainForecast): string[] {
-  const lines = [`${counted(members, "member leaves", "members leave")}, ${blocked.length} of them cannot`];
+  const lines = [`${pluralize(members, "member leaves", "members leave")}, ${blocked.length} of them cannot`];
   for (const [hostId, { replicas, bytes }] of [...arrivals].sort((a, b) => b[1].replicas - a[1].replicas)) {
     lines.push(`${hostId} takes ${replicas}, about ${Math.ceil(bytes / 1_000_000)} MB`);
   }
   if (crowded.length > 0)
-    lines.push(`${counted(crowded.length, "shard is", "shards are")} spread worse afterwards: ${short(crowded)}`);
+    lines.push(`${pluralize(crowded.length, "shard is", "shards are")} spread worse afterwards: ${short(crowded)}`);
   for (const { shardId, text } of blocked.slice(0, LINES_MAX)) lines.push(`shard ${shardId} stays: ${text}`);
   for (const { shardId, text } of delayed.slice(0, LINES_MAX)) lines.push(`shard ${shardId} leaves later: ${text}`);
   return lines;
@@ -170,12 +175,16 @@ function short(ids: readonly number[]): string {
 
 function againstDrain({ blocked, short: full }: DrainForecast): string {
   const texts: string[] = [];
-  if (blocked.length > 0) texts.push(`${listed(blocked, "member")} could not leave`);
+  if (blocked.length > 0) texts.push(`${formatCountWithReasons(blocked, "member")} could not leave`);
   if (full.size > 0) texts.push(`the disk of ${[...full].join(", ")} would not have enough free space`);
   return texts.join("; ");
 }
 
-function* removal({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): Sliced<HostChange> {
+function* removal(
+  { env, view }: AdminContext,
+  request: HostStateRequest,
+  hosts: Chosen,
+): SteppedComputation<HostChange> {
   const reason = auditText(request);
   const atMs = env.wallClockMs();
   const commands = hosts.map(({ hostId }): Command => ({ kind: "removeHost", hostId, reason, atMs }));
@@ -186,19 +195,19 @@ function* removal({ env, view }: AdminContext, request: HostStateRequest, hosts:
     const seen = view.detector.hosts.get(hostId);
     const heard = seen?.fresh === true || seen?.apiProbe?.kind === "answered";
     plan.push(
-      `${hostId} is removed permanently${members === 0 ? "" : `; ${counted(members, "member on it counts", "members on it count")} as lost`}`,
+      `${hostId} is removed permanently${members === 0 ? "" : `; ${pluralize(members, "member on it counts", "members on it count")} as lost`}`,
     );
     if (members === 0) continue;
     against.push(
-      `${counted(members, "member is", "members are")} on ${hostId}${heard ? ", which is running: drain it first" : ""}`,
+      `${pluralize(members, "member is", "members are")} on ${hostId}${heard ? ", which is running: drain it first" : ""}`,
     );
   }
-  const lost = yield* forecastAbsence(
+  const lost = yield* forecastQuorumLoss(
     view,
     view.detector.effectiveMs,
     hosts.map((h) => h.hostId),
   );
-  if (lost.length > 0) against.push(`${listed(lost, "shard")} would have no quorum`);
+  if (lost.length > 0) against.push(`${formatCountWithReasons(lost, "shard")} would have no quorum`);
   return { commands, plan, against: against.join("; ") };
 }
 
@@ -213,7 +222,7 @@ interface LossRequest extends Audit {
  */
 export async function acknowledgeLoss(context: AdminContext, request: LossRequest) {
   const { env, view, master } = context;
-  const hosts = chosenHosts(view, request.hostIds);
+  const hosts = resolveHostRecords(view, request.hostIds);
   for (const { hostId } of request.undo ? [] : hosts) {
     const host = view.detector.hosts.get(hostId);
     if (host?.liveness === "disconnected" || host?.liveness === "down") continue;
@@ -225,5 +234,5 @@ export async function acknowledgeLoss(context: AdminContext, request: LossReques
   const hostIds = hosts.map((h) => h.hostId);
   const [reason, atMs] = [auditText(request), env.wallClockMs()];
   await give(context, [{ kind: "acknowledgeLoss", hostIds, acknowledged: !request.undo, reason, atMs }]);
-  return { hosts: hostsShown(master.loop.view() ?? view, hosts) };
+  return { hosts: toHostMessages(master.loop.view() ?? view, hosts) };
 }

@@ -8,39 +8,39 @@ import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import { firstSlotOf, SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { errorText, hasReason, isOpError, OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
   checkSupported,
-  copyStateOf,
-  defaultAfterCreation,
-  defaultAfterDeletion,
-  growthOf,
+  describeDefaultAfterCreation,
+  describeDefaultAfterDeletion,
+  findRetiringSplit,
+  growthSettingsOf,
   isSplitOpen,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
+  keyspaceRestoreStateOf,
   type MasterView,
   openSplits,
   retiredShardsOf,
-  retirementOf,
   type ShardDefaults,
   type ShardSpec,
+  slotRangesOfKeyspace,
   slotsByShard,
-  slotsOf,
 } from "../db/index.js";
 import {
   explainGrowth,
+  findUnrecordedSplitParent,
   firstShardCount,
   forecastGrowth,
+  forecastSpecChange,
   type PlanView,
-  placeChange,
-  unknownParentOf,
 } from "../plan/index.js";
 import type { LeaderState } from "../views/leader-state.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "./create-shards.js";
+import { checkNewName, checkSpec, chooseReplicaHosts, quorumAdvice, withDefaults } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
@@ -81,12 +81,12 @@ export async function createKeyspace(
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
   }
   if (!known) checkExisting(view, request);
-  const plan = [...quorumAdvice(spec), ...defaultAfterCreation(view.db, spec.name)];
+  const plan = [...quorumAdvice(spec), ...describeDefaultAfterCreation(view.db, spec.name)];
   if (!known && request.shardIds.length === 0) {
-    const hostIds = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
+    const hostIds = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
     plan.unshift(
-      `${counted(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,
+      `${pluralize(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,
     );
   }
   if (!known) plan.push(...(await checkExistingRanges(context, request.shardIds)));
@@ -133,7 +133,7 @@ function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSetting
  */
 function checkExisting(view: PlanView, request: CreateRequest): void {
   const { db } = view;
-  const split = request.shardIds.length === 0 ? undefined : unknownParentOf(view, request.shardIds);
+  const split = request.shardIds.length === 0 ? undefined : findUnrecordedSplitParent(view, request.shardIds);
   if (split !== undefined) {
     const what = `shard ${split.child} comes from a split of shard ${split.parent}, which alone knows its slots`;
     throw invalid(`${what}: name the shards with which the keyspace began, and the masters follow their splits`);
@@ -241,7 +241,7 @@ function changeOfMembers(
   const objections: string[] = [];
   for (const shard of record.ranges.flatMap(({ shardId }) => view.db.shards.get(shardId) ?? [])) {
     checkSpec({ ...shard.spec, ...members });
-    const forecast = placeChange(view, shard, { ...shard.spec, ...members });
+    const forecast = forecastSpecChange(view, shard, { ...shard.spec, ...members });
     lines.push(`shard ${shard.shardId}: ${forecast.lines.join("; ")}`);
     if (forecast.against !== "") objections.push(`shard ${shard.shardId}: ${forecast.against}`);
   }
@@ -279,7 +279,7 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
   shardIds.push(...retiredShardsOf(leading.view.db, name));
   const fate = deletesShards ? "are deleted with all their data" : "stay as ordinary shards";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
-  plan.push(...defaultAfterDeletion(leading.view.db, name));
+  plan.push(...describeDefaultAfterDeletion(leading.view.db, name));
   if (dryRun) return { deleted: false, plan };
   const reason = auditText(request);
   await master.store.commit({ kind: "deleteKeyspace", keyspace: name, deletesShards, reason, atMs: env.wallClockMs() });
@@ -292,7 +292,7 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
  * retired by a split and still forwards calls.
  */
 export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
-  const split = retirementOf(db, shardId);
+  const split = findRetiringSplit(db, shardId);
   if (split !== undefined && !isUnavailable && (split.keyspace !== "" || isSplitOpen(split))) {
     const what = `shard ${shardId} is retired, and forwards the calls of clients that do not know of its split`;
     throw new OpError("DL_ERR_REJECTED", `${what}: it is deleted with its keyspace`);
@@ -312,8 +312,8 @@ function keyspaceOf({ view }: LeaderState, name: string): KeyspaceRecord {
 function shown(leading: LeaderState, record: KeyspaceRecord) {
   const { name, spec, createdAtMs } = record;
   const { app, voters, nonVotings, witnesses, placement } = spec;
-  const copy = copyStateOf(record, leading.view.db.shards);
-  const shards = slotsOf(record).map(([shardId, { firstSlot, lastSlot }]) => {
+  const copy = keyspaceRestoreStateOf(record, leading.view.db.shards);
+  const shards = slotRangesOfKeyspace(record).map(([shardId, { firstSlot, lastSlot }]) => {
     return { firstSlot, lastSlot, shardId, ...stateOfShard(leading, shardId) };
   });
   const members = { voters, nonVotings, witnesses, placement: [...placement] };
@@ -321,7 +321,7 @@ function shown(leading: LeaderState, record: KeyspaceRecord) {
 }
 
 function growthShown(view: PlanView, record: KeyspaceRecord) {
-  const { wanted, failures } = growthOf(record);
+  const { wanted, failures } = growthSettingsOf(record);
   return {
     wantedShards: wanted === "auto" ? 0 : wanted,
     autoShards: wanted === "auto",

@@ -1,6 +1,6 @@
 /** Tells an operator what happens to the messages between objects when shards return to an earlier state. */
 import type { ShardId } from "../../shared/types/ids.js";
-import { linkedKeyspaces } from "../backup/index.js";
+import { keyspacesWithCrossShardMessages } from "../backup/index.js";
 import type { MasterView } from "../db/index.js";
 
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
@@ -9,13 +9,13 @@ const EFFECTS = "may be lost, may arrive twice, or may have arrived although the
  * Returns a line of explanation for each keyspace that contains some of these shards. `consistent` names the keyspaces
  * whose shards the backup saved at the same point in time.
  */
-export function messageLines(
+export function describeMessageRisks(
   db: Pick<MasterView, "keyspaces" | "shards">,
   shardIds: readonly ShardId[],
   consistent: readonly string[] = [],
 ): string[] {
   const returning = new Set(shardIds);
-  return linkedKeyspaces(db).flatMap(({ name, shardIds: all }) => {
+  return keyspacesWithCrossShardMessages(db).flatMap(({ name, shardIds: all }) => {
     const count = all.filter((shardId) => returning.has(shardId)).length;
     if (count === 0) return [];
     if (count === all.length && consistent.includes(name)) {

@@ -8,24 +8,24 @@
 import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { ShardLoss } from "../plan/index.js";
 import {
-  holdsMore,
-  type NoLoss,
+  assessShardLossById,
+  hasMoreCompleteLog,
   type Plan,
   type PlanView,
+  type RecoveryRefusal,
   type ShardStatus,
   type Survivor,
-  shardLoss,
   silentMemberHosts,
 } from "../plan/index.js";
 import { ROLES } from "../views/shard-views.js";
-import { askSilentMembers } from "./ask-silent.js";
+import { probeSilentMemberHosts } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
-import { messageLines } from "./message-lines.js";
+import { describeMessageRisks } from "./message-lines.js";
 
 const LINES_MAX = 200;
 const STILL_RUNNING =
@@ -67,13 +67,13 @@ export async function recoverShards(context: AdminContext, plan: Plan, request: 
   const givenUp = new Set(request.giveUp);
   const named = namedChoices(request.shards);
   const suspects = named.size > 0 ? [] : plan.shards.filter((status) => mayBeLost(context.view, status));
-  const view = await askSilentMembers(context, [...named.keys(), ...suspects.map(({ shardId }) => shardId)]);
+  const view = await probeSilentMemberHosts(context, [...named.keys(), ...suspects.map(({ shardId }) => shardId)]);
   const notNow: NotNow[] = [];
   const recoveries = named.size > 0 ? chosen(view, named, givenUp) : allLost(view, suspects, givenUp, notNow);
   const planHash = hashOf(view, recoveries);
   const hosts = silentHosts(view, recoveries);
   const losing = recoveries.filter(({ loss }) => loss.mayLose || loss.knownLost > 0).map(({ loss }) => loss.shardId);
-  const lines = [...recoveryText(recoveries, hosts), ...messageLines(view.db, losing)];
+  const lines = [...recoveryText(recoveries, hosts), ...describeMessageRisks(view.db, losing)];
   const summary = { planHash, notNow, lostHosts: hosts, plan: lines };
   if (request.dryRun || recoveries.length === 0) {
     return { ...summary, shards: recoveries.map((r) => toWire(r, 0)), begun: false };
@@ -130,7 +130,7 @@ function survivorOf({ loss, survivor: best }: Recovery, replicaId: ReplicaId): S
     const ids = loss.survivors.map((s) => s.replicaId).join(", ");
     throw invalid(`replica ${replicaId} of shard ${loss.shardId} is not a survivor with data, expected one of ${ids}`);
   }
-  if (!holdsMore(best, survivor)) return survivor;
+  if (!hasMoreCompleteLog(best, survivor)) return survivor;
   const [mine, more] = [survivor, best].map((s) => `index ${s.logEnd.index}, term ${s.logEnd.term}`);
   const what = `replica ${replicaId} of shard ${loss.shardId} ends at ${mine}; replica ${best.replicaId} at ${more}`;
   throw new OpError("DL_ERR_HOLDS_LESS", what);
@@ -155,13 +155,13 @@ function allLost(
   return recoveries;
 }
 
-function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostId>): Recovery | NoLoss {
+function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostId>): Recovery | RecoveryRefusal {
   const open = view.db.operations.get(view.db.shards.get(shardId)?.operationId ?? 0);
   if (open?.kind === "recover") {
     const text = `operation ${open.operationId} is already recovering shard ${shardId}`;
     return { code: "DL_ERR_OPERATION_OPEN", text, over: false };
   }
-  const loss = shardLoss(view, shardId, givenUp);
+  const loss = assessShardLossById(view, shardId, givenUp);
   if ("code" in loss) return loss.code === "DL_ERR_UNSAFE" ? { ...loss, text: `${loss.text}; ${OVERRIDE}` } : loss;
   const [survivor] = loss.survivors;
   if (survivor === undefined) throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has a loss without survivors`);
@@ -228,7 +228,7 @@ function recoveryText(recoveries: readonly Recovery[], hosts: readonly HostId[])
   const shown = lines.length <= LINES_MAX ? lines : [...lines.slice(0, LINES_MAX), "…"];
   const losing = recoveries.filter(({ loss }) => loss.mayLose).length;
   const known = recoveries.filter(({ loss }) => loss.knownLost > 0).length;
-  const sum = `${counted(recoveries.length, "shard continues", "shards continue")} from one survivor each`;
+  const sum = `${pluralize(recoveries.length, "shard continues", "shards continue")} from one survivor each`;
   shown.push(`${sum}; acknowledged writes may be lost in ${losing}, and certainly are in ${known}`);
   if (hosts.length > 0) {
     shown.push(`these hosts count as lost from now on: ${hosts.join(", ")}`, STILL_RUNNING);
@@ -257,7 +257,7 @@ function shardLines({ loss, survivor }: Recovery): string[] {
   ];
   if (knownLost > 0)
     lines.push(
-      `  LOST: at least ${counted(knownLost, "entry that was", "entries that were")} committed after ${logEnd.index}`,
+      `  LOST: at least ${pluralize(knownLost, "entry that was", "entries that were")} committed after ${logEnd.index}`,
     );
   else if (mayLose) lines.push("  MAY BE LOST: writes that only lost members had acknowledged");
   else lines.push("  nothing that was acknowledged is lost: every quorum included a survivor");

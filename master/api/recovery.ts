@@ -4,13 +4,13 @@
  * it. Unknown shards are then adopted from the reports of their members.
  */
 import { OpError } from "../../shared/errors.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { AdoptEntry, HostRecord } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
-import { adoptionOf, membersText } from "./adopt-shard.js";
+import { buildAdoptEntry, membersText } from "./adopt-shard.js";
 import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
@@ -33,7 +33,7 @@ interface ConfirmRequest extends Audit {
  * command that depends on the masters' knowledge of shards: until the confirmation, an id or a name that seems free may
  * belong to a shard that was created after the backup.
  */
-export function checkConfirmed({ masterLineage, db }: PlanView): void {
+export function checkRecoveryConfirmed({ masterLineage, db }: PlanView): void {
   if (masterLineage <= db.confirmedLineage) return;
   const what = `the masters are in observe-only mode, because shard 0 was rebuilt (lineage ${masterLineage}) and may be out of date`;
   throw new OpError("DL_ERR_REJECTED", `${what}: run drumline master recover --confirm, then try again`);
@@ -85,7 +85,7 @@ function linesOf(view: PlanView, adopted: readonly AdoptEntry[]): string[] {
   const silent = silentHosts(view);
   const nowhere = known.filter((shard) => reports.replicasOf(shard.shardId).length === 0);
   const lines = [
-    `shard 0 knows ${counted(known.length, "shard")}, and ${counted([...db.hosts.values()].length, "host")}: ${counted(silent.length, "is", "are")} silent`,
+    `shard 0 knows ${pluralize(known.length, "shard")}, and ${pluralize([...db.hosts.values()].length, "host")}: ${pluralize(silent.length, "is", "are")} silent`,
     ...silent.map(
       (h) => `host ${h.hostId} at ${h.raftAddress} is silent: its replicas will be replaced when it is down`,
     ),
@@ -115,6 +115,6 @@ function idle(view: PlanView, adopted: readonly AdoptEntry[]): ShardId[] {
 }
 
 function unknownShards(view: PlanView, settings: ReplicaSettings): AdoptEntry[] {
-  const entries = [...unknownIds(view)].flatMap((shardId) => adoptionOf(view, shardId, settings) ?? []);
+  const entries = [...unknownIds(view)].flatMap((shardId) => buildAdoptEntry(view, shardId, settings) ?? []);
   return entries.sort((a, b) => a.shardId - b.shardId);
 }

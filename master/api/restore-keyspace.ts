@@ -7,20 +7,20 @@
 
 import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { REPEATED_IDS } from "../../shared/objects/message.js";
-import type { Sliced } from "../../shared/scheduling/sliced.js";
-import { counted } from "../../shared/text/count.js";
+import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
-  areFirstSlots,
+  areValidRangeStarts,
   checkSupported,
-  copyStateOf,
-  defaultAfterCreation,
+  describeDefaultAfterCreation,
   isRestoring,
   KEYSPACE_SHARDS_MAX,
+  keyspaceRestoreStateOf,
   type MasterView,
-  type ReplicaPlace,
-  restoringKey,
+  type ReplicaLocation,
+  restoreClientKey,
   type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
@@ -30,7 +30,7 @@ import type { PlanView } from "../plan/index.js";
 import type { LeaderState } from "../views/leader-state.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
+import { checkNewName, checkSpec, chooseReplicaHosts } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 /** Short enough that a shard's name can add a suffix to it. */
@@ -97,7 +97,7 @@ function rangesOf(db: MasterView, { shards, firstSlots, isKeyspace }: CopyReques
   if (count < 1 || count > KEYSPACE_SHARDS_MAX)
     throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
   if (firstSlots.length === 0) return { count, bounds: {} };
-  if (shards !== 0 || !isKeyspace || !areFirstSlots(firstSlots))
+  if (shards !== 0 || !isKeyspace || !areValidRangeStarts(firstSlots))
     throw invalid("a keyspace's first slots must ascend from 0, and cannot be combined with a shard count");
   checkSupported(db, "beginSplit");
   return { count, bounds: { firstSlots } };
@@ -121,7 +121,7 @@ function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRe
 function checkOwn([first]: readonly ShardRecord[], request: CopyRequest): void {
   if (first === undefined) return;
   if (!isRestoring(first)) throw taken(request, "");
-  const isSame = first.clientKey === restoringKey(request.source, first.shardId) && first.spec.app === request.app;
+  const isSame = first.clientKey === restoreClientKey(request.source, first.shardId) && first.spec.app === request.app;
   if (!isSame || first.spec.voters !== request.voters)
     throw taken(request, " as the unfinished copy of another restore");
 }
@@ -134,7 +134,7 @@ function taken({ name, isKeyspace }: Pick<CopyRequest, "name" | "isKeyspace">, a
 /** True if the shard has no leader, and the host of its first replica is silent or has lost its data. */
 function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): boolean {
   const current = new CurrentReports(view);
-  const isThere = ({ hostId, dataSetId }: ReplicaPlace) => current.of(hostId)?.dataSetId === dataSetId;
+  const isThere = ({ hostId, dataSetId }: ReplicaLocation) => current.of(hostId)?.dataSetId === dataSetId;
   return current.leaderOf(shardId) === undefined && !bootstrap.every(isThere);
 }
 
@@ -153,13 +153,18 @@ function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRe
  * Chooses the host of each shard's first replica. It places all voters of the shard, which proves that they fit, and
  * then takes the host among them with the fewest first replicas.
  */
-function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: number): Sliced<ReplicaPlace[]> {
-  const chosen: ReplicaPlace[] = [];
-  const load = ({ hostId }: ReplicaPlace): number => chosen.filter((place) => place.hostId === hostId).length;
+function* firstPlaces(
+  view: PlanView,
+  spec: ShardSpec,
+  count: number,
+  seed: number,
+): SteppedComputation<ReplicaLocation[]> {
+  const chosen: ReplicaLocation[] = [];
+  const load = ({ hostId }: ReplicaLocation): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
     // Exclude hosts that are currently absent. A restore loads one replica, and is not complete until the shard has all
     // its voters.
-    const places = placesFor(view, spec, seed + at, false);
+    const places = chooseReplicaHosts(view, spec, seed + at, false);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
   }
@@ -175,7 +180,7 @@ function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confi
   const voters = confirmed?.voters.size ?? 0;
   const why = voters === 0 ? "its first replica does not lead yet" : stateOfShard(leading, shardId).reason;
   const waiting =
-    voters >= spec.voters ? "" : `${voters} of ${counted(spec.voters, "voter")}${why === "" ? "" : `: ${why}`}`;
+    voters >= spec.voters ? "" : `${voters} of ${pluralize(spec.voters, "voter")}${why === "" ? "" : `: ${why}`}`;
   const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
   return { shardId, replicaId, hostId, dataSetId, apiAddress, hasData: confirmed !== undefined, waiting };
 }
@@ -197,7 +202,7 @@ export async function resumeCopy({ env, master, view }: AdminContext, request: R
   const { keyspaces, shards } = view.db;
   const record = keyspaces.get(name);
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
-  const state = copyStateOf(record, shards);
+  const state = keyspaceRestoreStateOf(record, shards);
   // An ordinary keyspace may be resumed, because `keyspace create --existing` can make one from paused shards.
   if (state === "" && promoteAs !== "")
     throw invalid(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
@@ -205,7 +210,7 @@ export async function resumeCopy({ env, master, view }: AdminContext, request: R
   const reason = auditText(request);
   const plan = [
     `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`,
-    REPEATED_IDS,
+    REPEATED_EFFECT_IDS_WARNING,
   ];
   if (promoteAs !== "") plan.push(...promotionLines(view.db, name, promoteAs));
   if (request.dryRun) return { plan };
@@ -227,5 +232,5 @@ function promotionLines(db: MasterView, name: string, promoteAs: string): string
   }
   const isOnly = [...keyspaces.values()].every(({ isCopy }) => isCopy === true);
   const clients = isOnly ? ", and clients that name no keyspace find it" : "";
-  return [`it becomes the ordinary keyspace ${promoteAs}${clients}`, ...defaultAfterCreation(db, promoteAs)];
+  return [`it becomes the ordinary keyspace ${promoteAs}${clients}`, ...describeDefaultAfterCreation(db, promoteAs)];
 }

@@ -4,20 +4,20 @@
  */
 
 import * as path from "node:path";
-import { uploadedPath } from "../../nodehost/backups.js";
+import { uploadPlaceholderPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { REPEATED_IDS } from "../../shared/objects/message.js";
+import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkNotSplitSince, readManifest } from "../backup/index.js";
-import { checkSupported, type MasterView, retirementOf } from "../db/index.js";
-import { type Plan, planRestore, type RestoreSpec, SOURCE } from "../plan/index.js";
-import { askSilentMembers } from "./ask-silent.js";
+import { checkSupported, findRetiringSplit, type MasterView } from "../db/index.js";
+import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestoreSpec } from "../plan/index.js";
+import { probeSilentMemberHosts } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
-import { messageLines } from "./message-lines.js";
+import { describeMessageRisks } from "./message-lines.js";
 
 interface RestoreRequest extends Audit {
   readonly directory: string;
@@ -53,17 +53,17 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   const { directory, shardIds, dryRun } = request;
   const isUploaded = directory === "";
   if (isUploaded) checkSupported(context.view.db, "createCopy");
-  else if (!SOURCE.test(path.join(directory, "shard-1"))) {
+  else if (!EXPORT_DIRECTORY_PATTERN.test(path.join(directory, "shard-1"))) {
     throw invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without spaces`);
   }
   const why = auditText(request);
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);
-  const view = await askSilentMembers(context, shardIds.length > 0 ? shardIds : lost);
+  const view = await probeSilentMemberHosts(context, shardIds.length > 0 ? shardIds : lost);
   const manifest = isUploaded ? undefined : await readManifest(createRealFiles(), directory);
   const restored: Restored[] = [];
   const notNow: { readonly shardId: ShardId; readonly text: string }[] = [];
   for (const shardId of shardIds.length > 0 ? new Set(shardIds) : lost) {
-    const from = isUploaded ? uploadedPath(shardId) : path.join(directory, `shard-${shardId}`);
+    const from = isUploaded ? uploadPlaceholderPath(shardId) : path.join(directory, `shard-${shardId}`);
     const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
       // For an upload the caller makes this check, because only the caller has the backup's manifest.
@@ -78,7 +78,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   }
   const lostHosts = [...new Set(restored.flatMap(({ order }) => order.silentHosts))].sort();
   const { consistent = [] } = isUploaded ? request : (manifest ?? {});
-  const messages = messageLines(
+  const messages = describeMessageRisks(
     view.db,
     restored.map(({ shardId }) => shardId),
     consistent,
@@ -103,7 +103,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
 }
 
 function childrenIn(db: MasterView): Map<ShardId, ShardId[]> {
-  const published = [...db.splits.values()].filter(({ shardId }) => retirementOf(db, shardId) !== undefined);
+  const published = [...db.splits.values()].filter(({ shardId }) => findRetiringSplit(db, shardId) !== undefined);
   return new Map(published.map(({ shardId, children }) => [shardId, children.map((child) => child.shardId)]));
 }
 
@@ -134,7 +134,7 @@ function linesOf(restored: readonly Restored[], lostHosts: readonly HostId[]): s
     return `shard ${shardId} restarts on ${order.hostId} with the state of ${at}; later writes are lost`;
   });
   if (lines.length === 0) return ["no shard has lost all its data"];
-  lines.push(...restored.flatMap(({ order }) => order.warnings), REPEATED_IDS);
+  lines.push(...restored.flatMap(({ order }) => order.warnings), REPEATED_EFFECT_IDS_WARNING);
   if (lostHosts.length === 0) return lines;
   return [...lines, `silent hosts count as lost: ${lostHosts.join(", ")}. Make sure that they are off`];
 }

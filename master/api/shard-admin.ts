@@ -8,7 +8,7 @@ import { invalid } from "../../shared/input/arguments.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { checkNotHalfReplaced, placeChange, requestLeader, requestMove } from "../plan/index.js";
+import { checkNotHalfReplaced, forecastSpecChange, requestLeader, requestMove } from "../plan/index.js";
 import type { LeaderState } from "../views/leader-state.js";
 import { shardDetails } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
@@ -132,7 +132,7 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
   const spec = changedSpec(shard, request);
   checkSpec(spec);
   if (spec.name !== shard.spec.name) checkNewName(spec.name);
-  const { lines, against } = placeChange(view, shard, spec);
+  const { lines, against } = forecastSpecChange(view, shard, spec);
   const isResized = spec.voters !== shard.spec.voters || spec.witnesses !== shard.spec.witnesses;
   const advice = isResized ? quorumAdvice(spec) : [];
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);

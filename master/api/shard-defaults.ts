@@ -1,11 +1,11 @@
 /** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
-import { INITIAL_DEFAULTS } from "../../shared/client/masters/index.js";
+import { INITIAL_SHARD_DEFAULTS } from "../../shared/client/masters/index.js";
 import { invalid } from "../../shared/input/arguments.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type ShardDefaults, specProblem } from "../db/index.js";
 import { type Audit, auditText } from "./audit.js";
-import { checkSpec, replaced } from "./create-shards.js";
+import { checkSpec, withFieldsFrom } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 interface DefaultsRequest extends Audit, ShardDefaults {
@@ -24,8 +24,8 @@ export async function setShardDefaults(
   request: DefaultsRequest,
 ) {
   const why = auditText(request);
-  const before = view.db.shardDefaults ?? INITIAL_DEFAULTS;
-  const defaults = replaced(request.reset ? INITIAL_DEFAULTS : before, request.fields, request);
+  const before = view.db.shardDefaults ?? INITIAL_SHARD_DEFAULTS;
+  const defaults = withFieldsFrom(request.reset ? INITIAL_SHARD_DEFAULTS : before, request.fields, request);
   const example = { ...defaults, name: "", app: "kv", region: "", settings };
   checkSpec(example);
   const problem = specProblem(example);
@@ -40,9 +40,9 @@ export async function setShardDefaults(
 
 function textOf({ voters, nonVotings, witnesses, placement }: ShardDefaults): string {
   return [
-    counted(voters, "voter"),
-    counted(nonVotings, "non-voter"),
-    counted(witnesses, "witness", "witnesses"),
+    pluralize(voters, "voter"),
+    pluralize(nonVotings, "non-voter"),
+    pluralize(witnesses, "witness", "witnesses"),
     ...placement,
   ].join(", ");
 }

@@ -5,11 +5,11 @@ import { ExportClient } from "../../shared/client/hosts/export-client.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import type { Timers } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { operateWith, operationCall } from "../../shared/objects/operations.js";
+import { createOperationCaller, operationCall } from "../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import type { CutPort, Pin } from "./keyspace-cut.js";
+import type { ConsistentCutCalls, Pin } from "./keyspace-cut.js";
 
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
@@ -20,13 +20,13 @@ const EXPORT_MS = 600_000;
 const ATTEMPT_SHARE = 1 / 10;
 
 /** A host from which the state of one shard can be exported. */
-export interface Source {
+export interface ExportSource {
   readonly hostId: HostId;
   /** Yields the description of the export as JSON, and then the bytes of its snapshot. */
   stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
 }
 
-export type PinnedSource = Source & Pin;
+export type PinnedSource = ExportSource & Pin;
 
 export class BackupHosts {
   readonly #view: () => PlanView;
@@ -43,13 +43,13 @@ export class BackupHosts {
   }
 
   /** Returns a source that exports the state that the shard has when the export starts. Throws if no replica runs. */
-  present(shardId: ShardId, avoided: readonly HostId[]): Source {
+  present(shardId: ShardId, avoided: readonly HostId[]): ExportSource {
     const { hostId, exports } = this.#choose(shardId, 0, avoided);
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
   }
 
   /** Like `present`, for the replica on this host. */
-  on(shardId: ShardId, hostId: HostId): Source {
+  on(shardId: ShardId, hostId: HostId): ExportSource {
     const hostIds = this.#running(shardId).map((replica) => replica.hostId);
     return this.present(
       shardId,
@@ -97,12 +97,12 @@ export class BackupHosts {
   /** Returns a sample of the shard's object keys: the first page of keys of each object type. */
   async someKeys(shardId: ShardId, timeoutMs: number): Promise<string[]> {
     const { client } = this.#choose(shardId, 0);
-    const operate = operateWith((call) => client.callObject(call, { timeoutMs }));
+    const operate = createOperationCaller((call) => client.callObject(call, { timeoutMs }));
     const types = Object.keys((await operate(shardId, "status", undefined)).objects);
     return (await Promise.all(types.map((type) => operate(shardId, "keys", { type, after: undefined })))).flat();
   }
 
-  cutPort(holdMs: number): CutPort<PinnedSource> {
+  cutPort(holdMs: number): ConsistentCutCalls<PinnedSource> {
     const limit = { timeoutMs: Math.ceil(holdMs * ATTEMPT_SHARE) };
     const operate = async (call: ObjectCall, attempt: number): Promise<unknown> =>
       decodeValue((await this.#choose(call.shardId, attempt).client.callObject(call, limit)).value);

@@ -6,7 +6,7 @@
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
@@ -16,7 +16,7 @@ import type { PlanView } from "../plan/index.js";
 import { type BackupContext, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
 import { BackupHosts } from "./backup-hosts.js";
 import { BackupResults } from "./backup-results.js";
-import { isRunName, runName, type StoredRun } from "./backup-runs.js";
+import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
 import { type BackupTarget, directoryTarget } from "./backup-targets.js";
 import { resumeShards } from "./keyspace-cut.js";
 
@@ -110,7 +110,7 @@ export class BackupOperations {
     // with a name in the future would displace newer backups.
     const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
-    const id = runName(this.#lastMs);
+    const id = backupNameAt(this.#lastMs);
     const target = targetOf(id);
     const progress = { done: 0, total: 1 };
     const { directory } = target;
@@ -218,7 +218,7 @@ export class BackupOperations {
 function textOf({ failed, entries, warnings }: BackupResult): { readonly text: string; readonly isClean?: boolean } {
   const bad = entries.find(({ error }) => error !== "");
   const note = bad === undefined ? warnings[0] : `shard ${bad.shardId}: ${bad.error}`;
-  const counts = `${entries.length - failed} of ${counted(entries.length, "shard")}`;
+  const counts = `${entries.length - failed} of ${pluralize(entries.length, "shard")}`;
   return note === undefined ? { text: counts, isClean: true } : { text: `${counts}; ${note}` };
 }
 
@@ -227,7 +227,7 @@ function textOf({ failed, entries, warnings }: BackupResult): { readonly text: s
  * stores the backups that it makes while it leads, so the newest backups may be on any master. The backups of a master
  * that does not answer are neither counted nor removed.
  */
-async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<StoredRun[]> {
+async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<PrunableBackup[]> {
   const warn = ({ replicaId }: MasterState, error: unknown): void =>
     logger.warn({ master: replicaId, error: errorText(error) }, "old backups stay on a master until the next backup");
   const remove = async (master: MasterState, id: string): Promise<boolean> => {
@@ -235,12 +235,12 @@ async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<Stored
     if (reply === undefined) warn(master, error);
     return reply !== undefined;
   };
-  const runs: StoredRun[] = [];
+  const runs: PrunableBackup[] = [];
   for (const { master, reply, error } of await Promise.all(peers.askEach(MASTER_SERVICE.listOwnBackups, {}))) {
     if (reply === undefined) warn(master, error);
     for (const { directory, mastersOnly, state } of reply?.backups ?? []) {
       const name = path.basename(directory ?? "");
-      if (path.dirname(directory ?? "") !== reply?.base || !isRunName(name) || state === "running") continue;
+      if (path.dirname(directory ?? "") !== reply?.base || !isBackupName(name) || state === "running") continue;
       const kind = { mastersOnly: mastersOnly === true, complete: state === "complete" };
       runs.push({ name, ...kind, remove: () => remove(master, name) });
     }

@@ -6,7 +6,14 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { fc } from "../../test/kit/fast-check.js";
-import { listRuns, parseManifest, prune, pruneIncomplete, runName, writeStarted } from "./backup-runs.js";
+import {
+  backupNameAt,
+  listStoredBackups,
+  parseManifest,
+  prune,
+  pruneIncomplete,
+  writeStartedFile,
+} from "./backup-runs.js";
 
 const manifest = (shardIds: number[], more: object): string =>
   JSON.stringify({ version: 1, failed: 0, entries: shardIds.map((shardId) => ({ shardId })), ...more });
@@ -36,21 +43,21 @@ async function left(t: TestContext, kinds: readonly Kind[], keep: number, at = k
   t.after(() => rm(base, { recursive: true }));
   for (const [i, kind] of kinds.entries()) {
     const [shardIds, text] = RUNS[kind];
-    for (const shardId of shardIds) await mkdir(join(base, runName(i), `shard-${shardId}`), { recursive: true });
-    if (text !== undefined) await writeFile(join(base, runName(i), "backup.json"), text);
+    for (const shardId of shardIds) await mkdir(join(base, backupNameAt(i), `shard-${shardId}`), { recursive: true });
+    if (text !== undefined) await writeFile(join(base, backupNameAt(i), "backup.json"), text);
   }
   const pruned = await (["full", "masters", "noShards"].includes(kinds[at] ?? "") ? prune : pruneIncomplete)(
     createRealFiles(),
     base,
     {
-      name: runName(at),
+      name: backupNameAt(at),
       mastersOnly: kinds[at] === "masters",
       keep,
     },
   );
   const names = await readdir(base);
   assert.equal(pruned.length + names.length, kinds.length);
-  return kinds.flatMap((kind, i) => (names.includes(runName(i)) ? [`${i} ${kind}`] : []));
+  return kinds.flatMap((kind, i) => (names.includes(backupNameAt(i)) ? [`${i} ${kind}`] : []));
 }
 
 test("a backup of shard 0 alone removes only others like it", async (t) => {
@@ -87,10 +94,12 @@ test("an interrupted backup says how many shards it should have, if it knows", a
   const base = await mkdtemp(join(tmpdir(), "drumline-runs-"));
   t.after(() => rm(base, { recursive: true }));
   const files = createRealFiles();
-  for (const i of [0, 1, 2]) await mkdir(join(base, runName(i), "shard-0"), { recursive: true });
-  await writeStarted(files, join(base, runName(0)), { shards: 13, mastersOnly: false });
-  await writeFile(join(base, runName(1), "started.json"), "null");
-  const listed = (await listRuns(files, base)).map(({ state, saved, shards }) => `${state} ${saved} ${shards}`);
+  for (const i of [0, 1, 2]) await mkdir(join(base, backupNameAt(i), "shard-0"), { recursive: true });
+  await writeStartedFile(files, join(base, backupNameAt(0)), { shards: 13, mastersOnly: false });
+  await writeFile(join(base, backupNameAt(1), "started.json"), "null");
+  const listed = (await listStoredBackups(files, base)).map(
+    ({ state, saved, shards }) => `${state} ${saved} ${shards}`,
+  );
   assert.deepEqual(listed, ["interrupted 1 13", "interrupted 1 0", "interrupted 1 0"]);
 });
 

@@ -39,7 +39,7 @@ export interface Manifest {
 }
 
 /** The contents of a backup's manifest, normalized across all versions of the manifest format. */
-export interface RunSummary {
+export interface BackupSummary {
   /** The backup's id; "" in a manifest written before version 0.3. */
   readonly id: string;
   readonly deploymentId: number;
@@ -54,11 +54,11 @@ export interface RunSummary {
 
 export const MANIFEST = "backup.json";
 /** The file that says how many shards a backup should contain. It exists until the manifest is written. */
-export const STARTED = "started.json";
+export const STARTED_FILE_NAME = "started.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
 /** Formats a time as the name of a backup, for example 2026-11-28T03-00-00-000Z. Names sort by time. */
-export function runName(ms: number): string {
+export function backupNameAt(ms: number): string {
   const format = new Intl.DateTimeFormat("sv-SE", { timeZone: "UTC", dateStyle: "short", timeStyle: "medium" });
   const seconds = format.format(ms).replace(" ", "T").replaceAll(":", "-");
   return `${seconds}-${String(ms % 1_000).padStart(3, "0")}Z`;
@@ -78,23 +78,30 @@ export function writeManifest(files: Files, directory: string, manifest: Manifes
 
 export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
   await writeText(files, directory, MANIFEST, text);
-  await files.remove(path.join(directory, STARTED));
+  await files.remove(path.join(directory, STARTED_FILE_NAME));
 }
 
 /** What a backup is about to save. The count of `shards` includes shard 0. */
-export interface RunPlan {
+export interface BackupStartInfo {
   readonly shards: number;
   readonly mastersOnly: boolean;
 }
 
-export function writeStarted(files: Files, directory: string, { shards, mastersOnly }: RunPlan): Promise<void> {
-  return writeText(files, directory, STARTED, `${JSON.stringify({ shards, mastersOnly })}\n`);
+export function writeStartedFile(
+  files: Files,
+  directory: string,
+  { shards, mastersOnly }: BackupStartInfo,
+): Promise<void> {
+  return writeText(files, directory, STARTED_FILE_NAME, `${JSON.stringify({ shards, mastersOnly })}\n`);
 }
 
-/** Reads the `STARTED` file. Returns undefined if it is unreadable or missing, as in backups before version 0.4. */
-async function readStarted(files: Files, directory: string): Promise<RunPlan | undefined> {
+/**
+ * Reads the `STARTED_FILE_NAME` file. Returns undefined if it is unreadable or missing, as in backups before version
+ * 0.4.
+ */
+async function readStarted(files: Files, directory: string): Promise<BackupStartInfo | undefined> {
   try {
-    const bytes = await readWhole(files, path.join(directory, STARTED));
+    const bytes = await readWhole(files, path.join(directory, STARTED_FILE_NAME));
     const { shards, mastersOnly }: Record<string, unknown> = JSON.parse(new TextDecoder().decode(bytes));
     return isSafeUint(shards) ? { shards, mastersOnly: mastersOnly === true } : undefined;
   } catch {
@@ -115,13 +122,13 @@ async function writeText(files: Files, directory: string, name: string, text: st
 }
 
 /** Returns undefined if the backup has no readable manifest: it was interrupted, or is in progress. */
-export async function readManifest(files: Files, directory: string): Promise<RunSummary | undefined> {
+export async function readManifest(files: Files, directory: string): Promise<BackupSummary | undefined> {
   const bytes = await readWhole(files, path.join(directory, MANIFEST)).catch(() => undefined);
   return bytes && parseManifest(new TextDecoder().decode(bytes));
 }
 
 /** Undefined if the text is not a manifest. */
-export function parseManifest(text: string): RunSummary | undefined {
+export function parseManifest(text: string): BackupSummary | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
@@ -160,7 +167,7 @@ function entryOf(entry: unknown): BackupEntry[] {
 /**
  * One stored backup. `state` is "complete", "failed" or "interrupted", and is determined without reading any export.
  */
-export interface ListedRun {
+export interface StoredBackupSummary {
   readonly id: string;
   readonly directory: string;
   readonly state: string;
@@ -171,11 +178,11 @@ export interface ListedRun {
 }
 
 /** The backup in this directory, or else those up to `depth` levels below it, oldest first. */
-export async function listRuns(files: Files, directory: string, depth = 2): Promise<ListedRun[]> {
+export async function listStoredBackups(files: Files, directory: string, depth = 2): Promise<StoredBackupSummary[]> {
   const names = await files.list(directory);
   const present = names.filter((name) => /^shard-\d+$/.test(name));
   const name = path.basename(directory);
-  if (names.includes(MANIFEST) || names.includes(STARTED) || present.length > 0 || RUN_NAME.test(name)) {
+  if (names.includes(MANIFEST) || names.includes(STARTED_FILE_NAME) || present.length > 0 || RUN_NAME.test(name)) {
     const manifest = await readManifest(files, directory);
     const isSaved = ({ shardId, error }: BackupEntry): boolean => error === "" && present.includes(exportName(shardId));
     const saved = manifest?.entries.filter(isSaved).length ?? present.length;
@@ -184,16 +191,16 @@ export async function listRuns(files: Files, directory: string, depth = 2): Prom
     const state = manifest === undefined ? "interrupted" : manifest.failed || saved < shards ? "failed" : "complete";
     return [{ id: manifest?.id || name, directory, state, mastersOnly, saved, shards }];
   }
-  const runs: ListedRun[] = [];
+  const runs: StoredBackupSummary[] = [];
   for (const below of depth === 0 ? [] : names) {
     // Ignore errors: the entry may be a plain file, or a directory that belongs to somebody else.
-    runs.push(...(await listRuns(files, path.join(directory, below), depth - 1).catch(() => [])));
+    runs.push(...(await listStoredBackups(files, path.join(directory, below), depth - 1).catch(() => [])));
   }
   return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
 /** The backup that has just been made. */
-export interface NewRun {
+export interface JustMadeBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
   /** Number of backups of the same kind (full, or masters only) to keep, including this backup. */
@@ -201,7 +208,7 @@ export interface NewRun {
 }
 
 /** A backup that retention counts, and may remove. Several masters may store a backup with the same name. */
-export interface StoredRun {
+export interface PrunableBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
   readonly complete: boolean;
@@ -209,7 +216,7 @@ export interface StoredRun {
   remove(): Promise<boolean>;
 }
 
-export function isRunName(name: string): boolean {
+export function isBackupName(name: string): boolean {
   return RUN_NAME.test(name);
 }
 
@@ -221,8 +228,8 @@ export function isRunName(name: string): boolean {
 export async function prune(
   files: Files,
   base: string,
-  made: NewRun,
-  elsewhere: readonly StoredRun[] = [],
+  made: JustMadeBackup,
+  elsewhere: readonly PrunableBackup[] = [],
 ): Promise<string[]> {
   const all = [...(await runsIn(files, base)), ...elsewhere];
   const names = [...new Set(all.map(({ name }) => name))].filter((name) => name !== made.name);
@@ -244,7 +251,7 @@ export async function prune(
  * failure does not fill the disk. A backup stays if it has the newest export of a shard, or a shard's newest export
  * without an error.
  */
-export async function pruneIncomplete(files: Files, base: string, made: NewRun): Promise<string[]> {
+export async function pruneIncomplete(files: Files, base: string, made: JustMadeBackup): Promise<string[]> {
   const runs = (await runsIn(files, base)).reverse();
   const newestFirst = [
     ...runs.filter(({ name }) => name === made.name),
@@ -273,8 +280,8 @@ export async function pruneIncomplete(files: Files, base: string, made: NewRun):
  * its manifest lists without an error.
  */
 async function runsIn(files: Files, base: string) {
-  const runs: (StoredRun & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];
-  for (const name of (await files.list(base)).filter(isRunName)) {
+  const runs: (PrunableBackup & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];
+  for (const name of (await files.list(base)).filter(isBackupName)) {
     const directory = path.join(base, name);
     const manifest = await readManifest(files, directory);
     const names = new Set(await files.list(directory).catch(() => []));

@@ -7,14 +7,14 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import { isSplitOpen, type MasterView, openSplits, type SplitRecord } from "../db/index.js";
-import type { BackupEntry, RunSummary } from "./backup-runs.js";
+import type { BackupEntry, BackupSummary } from "./backup-runs.js";
 
 const POLL_MS = 50;
 
 type Splits = Pick<MasterView, "splits">;
 
 /** Resolves when no split is in progress, or at `untilMs`. The masters start no new split while a backup runs. */
-export async function untilUnsplit(
+export async function waitForOpenSplits(
   { env, signal }: { readonly env: Pick<Env, "now" | "timers">; readonly signal: AbortSignal },
   db: () => Splits,
   untilMs: number,
@@ -35,7 +35,7 @@ export function splitsBetween(before: Splits, after: Splits): SplitRecord[] {
  * Returns the entry, marked as failed if one of these splits makes its export unusable. That applies to the exports of
  * shard 0, of a shard that was being split, and of its children.
  */
-export function spoiledBy(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
+export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
   const isPart = ({ shardId, children }: SplitRecord): boolean =>
     [MASTER_SHARD, shardId, ...children.map((child) => child.shardId)].includes(entry.shardId);
   const split = entry.error === "" ? splits.find(isPart) : undefined;
@@ -52,7 +52,7 @@ export function spoiledBy(splits: readonly SplitRecord[], entry: BackupEntry): B
 export function checkNotSplitSince(
   shardId: ShardId,
   childrenOf: ReadonlyMap<ShardId, readonly ShardId[]>,
-  { retired = [] }: Partial<Pick<RunSummary, "retired">> = {},
+  { retired = [] }: Partial<Pick<BackupSummary, "retired">> = {},
 ): void {
   for (const [parent, children] of childrenOf) {
     if (retired.includes(parent) || (parent !== shardId && !children.includes(shardId))) continue;

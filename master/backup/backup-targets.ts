@@ -7,17 +7,17 @@ import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
-import type { Source } from "./backup-hosts.js";
+import type { ExportSource } from "./backup-hosts.js";
 import {
+  type BackupStartInfo,
   exportName,
   type Manifest,
   manifestText,
+  type PrunableBackup,
   prune,
   pruneIncomplete,
-  type RunPlan,
-  type StoredRun,
   writeManifest,
-  writeStarted,
+  writeStartedFile,
 } from "./backup-runs.js";
 import { checkExport } from "./restore-test.js";
 
@@ -26,27 +26,27 @@ export interface BackupTarget {
   readonly directory: string;
   /** Number of shards that are saved at the same time. */
   readonly atOnce: number;
-  begin(plan: RunPlan): Promise<void>;
+  begin(plan: BackupStartInfo): Promise<void>;
   /** Saves and checks one shard, replacing an earlier attempt. */
-  save(shardId: ShardId, source: Source): Promise<Index>;
+  save(shardId: ShardId, source: ExportSource): Promise<Index>;
   /** Writes the manifest, and resolves to the names of the older backups that retention has removed. */
   finish(manifest: Manifest): Promise<readonly string[]>;
   /** Throws if the receiver of the backup has gone away. */
   checkWanted(): void;
 }
 
-export interface DirectoryRun {
+export interface DirectoryTargetOptions {
   readonly id: string;
   readonly keep: number;
   /** Lists the backups on other masters that count towards `keep`. */
-  readonly elsewhere?: (() => Promise<readonly StoredRun[]>) | undefined;
+  readonly elsewhere?: (() => Promise<readonly PrunableBackup[]>) | undefined;
 }
 
 /**
  * Returns a target that stores the backup under `base`, the directory with this deployment's backups. The master
  * fetches the exports and writes them there, so hosts need no access to the directory.
  */
-export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }: DirectoryRun): BackupTarget {
+export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }: DirectoryTargetOptions): BackupTarget {
   const files = createRealFiles();
   const directory = path.join(base, id);
   return {
@@ -55,7 +55,7 @@ export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }:
     async begin(plan) {
       try {
         await files.makeDirectory(directory);
-        await writeStarted(files, directory, plan);
+        await writeStartedFile(files, directory, plan);
       } catch (error) {
         await files.remove(directory).catch(() => {});
         throw new OpError("DL_ERR_INVALID_ARGUMENT", `the master cannot create ${directory}: ${errorText(error)}`);
@@ -89,7 +89,7 @@ export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }:
 }
 
 /** Writes an export at the pace of the disk, one piece at a time. Resolves to its index. */
-async function collect(files: Files, exportPath: string, source: Source): Promise<Index> {
+async function collect(files: Files, exportPath: string, source: ExportSource): Promise<Index> {
   const parts = source.stream()[Symbol.asyncIterator]();
   async function* chunks(): AsyncGenerator<Uint8Array> {
     for (let part = await parts.next(); part.done !== true; part = await parts.next()) yield part.value.data;

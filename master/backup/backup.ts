@@ -14,18 +14,18 @@ import type { ClientAccess } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import { FEATURES, shardSupports, versionOfLevel } from "../../shared/types/features.js";
 import { type HostId, type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
-import { isRestoring, type MasterView, retirementOf } from "../db/index.js";
+import { findRetiringSplit, isRestoring, type MasterView } from "../db/index.js";
 import type { Store } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
-import { BackupHosts, type PinnedSource, type Source } from "./backup-hosts.js";
+import { BackupHosts, type ExportSource, type PinnedSource } from "./backup-hosts.js";
 import type { BackupEntry } from "./backup-runs.js";
-import { splitsBetween, spoiledBy, untilUnsplit } from "./backup-splits.js";
+import { failIfOverlappedSplit, splitsBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
-import { type Cut, cutKeyspace } from "./keyspace-cut.js";
-import { type Linked, linkedKeyspaces } from "./linked-keyspaces.js";
+import { type Cut, pinConsistentCut } from "./keyspace-cut.js";
+import { keyspacesWithCrossShardMessages, type MessagingKeyspace } from "./linked-keyspaces.js";
 
 export interface BackupOptions {
   /** An absolute path. */
@@ -103,14 +103,14 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   progress.total = 1 + single.size;
   if (single.size < shards.length)
     warnings.push(
-      `${counted(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
+      `${pluralize(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
     );
   // A shard that a split has retired is saved like any other. It has no objects, but clients with outdated routes still
   // call it.
-  const retired = [...single].filter((shardId) => retirementOf(db, shardId) !== undefined);
+  const retired = [...single].filter((shardId) => findRetiringSplit(db, shardId) !== undefined);
   const exported = [entry];
   try {
-    for (const keyspace of linkedKeyspaces(db)) {
+    for (const keyspace of keyspacesWithCrossShardMessages(db)) {
       if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
       for (const shardId of keyspace.shardIds) single.delete(shardId);
       exported.push(...(await exportKeyspace(run, keyspace)));
@@ -120,7 +120,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     hosts.close();
   }
   const splits = splitsBetween(db, context.store.view());
-  const entries = exported.map((one) => spoiledBy(splits, one)).sort((a, b) => a.shardId - b.shardId);
+  const entries = exported.map((one) => failIfOverlappedSplit(splits, one)).sort((a, b) => a.shardId - b.shardId);
   const failed = entries.filter(({ error }) => error !== "").length;
   const pruned = await target.finish({
     ...{ id, deploymentId: db.deploymentId, mastersOnly, failed, warnings, entries },
@@ -141,7 +141,7 @@ export async function backUpReplica(
 ): Promise<void> {
   const { env, view, access, signal, store } = context;
   const hosts = new BackupHosts(view, access, signal, env.timers);
-  const save = async (id: ShardId, source: Source): Promise<BackupEntry> => {
+  const save = async (id: ShardId, source: ExportSource): Promise<BackupEntry> => {
     const index = await saveWhenFree({ env, target, signal }, id, source);
     return { shardId: id, hostId: source.hostId, index, checked: true, error: "" };
   };
@@ -167,7 +167,7 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterView; reado
   const { env, store, target, progress, mastersOnly } = run;
   const untilMs = env.now() + BUSY_MS;
   for (let attempt = 1; ; attempt++) {
-    await untilUnsplit(run, () => store.view(), untilMs);
+    await waitForOpenSplits(run, () => store.view(), untilMs);
     const db = store.view();
     progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isRestoring(shard)).length;
     if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
@@ -178,7 +178,7 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterView; reado
   }
 }
 
-function mastersSource({ store: { host } }: BackupContext): Source {
+function mastersSource({ store: { host } }: BackupContext): ExportSource {
   return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
 }
 
@@ -186,7 +186,7 @@ function mastersSource({ store: { host } }: BackupContext): Source {
 async function exportShards(
   run: Run,
   shardIds: readonly ShardId[],
-  pins?: ReadonlyMap<ShardId, Source>,
+  pins?: ReadonlyMap<ShardId, ExportSource>,
 ): Promise<BackupEntry[]> {
   const one = async (shardId: ShardId): Promise<BackupEntry> => {
     const pin = pins?.get(shardId);
@@ -206,8 +206,8 @@ async function exportShards(
   return entries;
 }
 
-async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Promise<BackupEntry> {
-  let source: Source | undefined;
+async function exportShard(run: Run, shardId: ShardId, choose: () => ExportSource): Promise<BackupEntry> {
+  let source: ExportSource | undefined;
   try {
     source = choose();
     const index = await saveWhenFree(run, shardId, source);
@@ -228,7 +228,7 @@ async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Pr
 async function saveWhenFree(
   { env, target, signal }: Pick<Run, "env" | "target" | "signal">,
   shardId: ShardId,
-  source: Source,
+  source: ExportSource,
 ): Promise<Index> {
   const untilMs = env.now() + BUSY_MS;
   for (;;) {
@@ -249,11 +249,11 @@ async function saveWhenFree(
  * is then pinned again. Shards that cannot be pinned together are still exported, because inconsistent data is better
  * than none.
  */
-async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
+async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
   const cut: Cut<PinnedSource> = shardSupports(run.view().db.featureLevel, "holds")
-    ? await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
+    ? await pinConsistentCut(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
     : { kind: "unsupported" };
   if (cut.kind === "pinned") {
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {

@@ -2,19 +2,19 @@
 export type { BackupOptions, BackupResult } from "./backup.js";
 export { type BackupOperation, BackupOperations } from "./backup-operations.js";
 export {
+  type BackupSummary,
   exportName,
-  isRunName,
-  listRuns,
+  isBackupName,
+  listStoredBackups,
   MANIFEST,
   parseManifest,
-  type RunSummary,
   readManifest,
-  STARTED,
+  STARTED_FILE_NAME,
   writeManifestText,
-  writeStarted,
+  writeStartedFile,
 } from "./backup-runs.js";
 export { checkNotSplitSince } from "./backup-splits.js";
 export { type DownloadPart, downloadTarget } from "./backup-targets.js";
-export { KeptReplicas } from "./kept-replicas.js";
-export { linkedKeyspaces } from "./linked-keyspaces.js";
+export { DivergedReplicaBackups } from "./kept-replicas.js";
+export { keyspacesWithCrossShardMessages } from "./linked-keyspaces.js";
 export { checkExport } from "./restore-test.js";

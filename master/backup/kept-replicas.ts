@@ -17,11 +17,11 @@ import { targetOf } from "../../shared/types/membership.js";
 import type { Command } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type BackupContext, backUpReplica } from "./backup.js";
-import type { Source } from "./backup-hosts.js";
-import { runName } from "./backup-runs.js";
+import type { ExportSource } from "./backup-hosts.js";
+import { backupNameAt } from "./backup-runs.js";
 import { type BackupTarget, directoryTarget } from "./backup-targets.js";
 
-export interface KeptReplicasOptions extends Pick<BackupContext, "env" | "store" | "access"> {
+export interface DivergedReplicaBackupsOptions extends Pick<BackupContext, "env" | "store" | "access"> {
   /** Undefined while this master does not lead. */
   readonly view: () => PlanView | undefined;
   readonly files: Files;
@@ -39,11 +39,11 @@ type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
 const SPARED = { bytes: 2 ** 30, share: 0.1 };
 const CHECK_EVERY_BYTES = 4 * 2 ** 20;
 
-export class KeptReplicas {
-  readonly #options: KeptReplicasOptions;
+export class DivergedReplicaBackups {
+  readonly #options: DivergedReplicaBackupsOptions;
   readonly #abort = new AbortController();
 
-  constructor(options: KeptReplicasOptions) {
+  constructor(options: DivergedReplicaBackupsOptions) {
     this.#options = options;
   }
 
@@ -104,7 +104,7 @@ export class KeptReplicas {
 
   #targetOf({ shardId, atMs }: Quarantine, replicaId: ReplicaId): BackupTarget {
     const { env, dataDir } = this.#options;
-    const id = `${runName(atMs)}-shard-${shardId}-replica-${replicaId}`;
+    const id = `${backupNameAt(atMs)}-shard-${shardId}-replica-${replicaId}`;
     const target = directoryTarget(env, path.resolve(dataDir, "diverged"), { id, keep: Number.POSITIVE_INFINITY });
     return {
       ...target,
@@ -116,7 +116,7 @@ export class KeptReplicas {
    * Passes an export through, and throws DL_ERR_DISK_FULL if free space runs low. The disk of a master may be much
    * smaller than a shard.
    */
-  async *#bounded(source: Source): ReturnType<Source["stream"]> {
+  async *#bounded(source: ExportSource): ReturnType<ExportSource["stream"]> {
     const { files, dataDir } = this.#options;
     let uncheckedBytes = CHECK_EVERY_BYTES;
     for await (const part of source.stream()) {

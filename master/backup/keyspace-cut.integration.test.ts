@@ -9,11 +9,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeHost, OpError } from "../../nodehost/index.js";
 import { decodeValue, defineObject, type ObjectCall, objectApp } from "../../nodehost/objects.js";
-import { returnedBy } from "../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../shared/objects/handle.js";
 import { operationCall } from "../../shared/objects/operations.js";
 import { seedsOf } from "../../test/kit/volume.js";
 import { LATE_MS, SHARDS, SimObjects } from "../../test/sim/hosts/sim-objects.js";
-import { type CutPort, cutKeyspace } from "./keyspace-cut.js";
+import { type ConsistentCutCalls, pinConsistentCut } from "./keyspace-cut.js";
 
 const KEYS = ["0", "1", "4", "5"];
 const ATTEMPT_MS = 300;
@@ -58,7 +58,7 @@ class SimMaster {
 
   async backUp(holdMs: number): Promise<void> {
     const name = `/backup-${this.#count++}`;
-    const cut = await cutKeyspace(this.#objects.cluster.env, this.#port(), SHARDS, holdMs);
+    const cut = await pinConsistentCut(this.#objects.cluster.env, this.#port(), SHARDS, holdMs);
     if (cut.kind !== "pinned") return void this.failures.push(cut.kind === "failed" ? cut.why : cut.kind);
     // The shards go on before their pins are written.
     await this.#objects.pause(50);
@@ -69,7 +69,7 @@ class SimMaster {
     this.backups.push({ name, hosts: new Map(pins.map(([shardId, { number }]) => [shardId, number])) });
   }
 
-  #port(): CutPort<SimPin> {
+  #port(): ConsistentCutCalls<SimPin> {
     const limit = { timeoutMs: ATTEMPT_MS };
     const operate = (call: ObjectCall) =>
       this.#call(async (host) => decodeValue((await (host.objects ?? assert.fail()).call(call, limit)).value));
@@ -126,7 +126,7 @@ async function checkRestored(objects: SimObjects, backup: Backup, replicaId: num
   const { world } = objects.cluster;
   await world.until(restore(objects, backup, replicaId));
   await objects.settle();
-  const read = async (key: string) => returnedBy(await objects.call(key, "counts")) as { sent: Counts; got: Counts };
+  const read = async (key: string) => unwrapAnswer(await objects.call(key, "counts")) as { sent: Counts; got: Counts };
   const all = await world.until(Promise.all(KEYS.map(read)));
   const sent = all.map((from) => KEYS.map((to) => from.sent[to] ?? 0));
   const got = KEYS.map((from) => all.map((to) => to.got[from] ?? 0));

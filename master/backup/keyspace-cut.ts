@@ -25,10 +25,10 @@ export interface Pin {
 }
 
 /**
- * The calls to shards that `cutKeyspace` needs. Each call is one attempt, and must have its own timeout. `attempt`
+ * The calls to shards that `pinConsistentCut` needs. Each call is one attempt, and must have its own timeout. `attempt`
  * counts from 0, so that retries can go to other hosts.
  */
-export interface CutPort<P extends Pin> {
+export interface ConsistentCutCalls<P extends Pin> {
   hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;
   /**
    * Retains the shard's state for a later export. That state must include everything that was acknowledged before the
@@ -61,9 +61,9 @@ interface Step<T> {
  * Pins a consistent state of all these shards. Each shard blocks incoming messages for at most `holdMs`. Making all
  * shards block may take the first third of that time, and pinning may take the second third.
  */
-export async function cutKeyspace<P extends Pin>(
+export async function pinConsistentCut<P extends Pin>(
   env: Clock & Pick<Env, "random">,
-  port: CutPort<P>,
+  port: ConsistentCutCalls<P>,
   shardIds: readonly ShardId[],
   holdMs: number,
 ): Promise<Cut<P>> {

@@ -3,7 +3,7 @@ import { builtinApps } from "../../nodehost/apps/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
 
-export interface Linked {
+export interface MessagingKeyspace {
   readonly name: string;
   readonly shardIds: readonly ShardId[];
 }
@@ -12,7 +12,10 @@ export interface Linked {
  * Returns the keyspaces that have several shards and may contain objects. Masters know an app only by its name, so they
  * assume that every app that is not built in has objects.
  */
-export function linkedKeyspaces({ keyspaces, shards }: Pick<MasterView, "keyspaces" | "shards">): Linked[] {
+export function keyspacesWithCrossShardMessages({
+  keyspaces,
+  shards,
+}: Pick<MasterView, "keyspaces" | "shards">): MessagingKeyspace[] {
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   return [...keyspaces.values()].flatMap(({ name, spec, ranges }) => {
     const shardIds = ranges.map(({ shardId }) => shardId).filter((shardId) => shards.get(shardId)?.tombstone === false);

@@ -40,7 +40,7 @@ import {
   readList,
   readOperationKind,
   readOperationState,
-  readPlace,
+  readReplicaLocation,
   readSeverity,
   readSpec,
   readStep,
@@ -51,7 +51,7 @@ import {
   writeList,
   writeOperationKind,
   writeOperationState,
-  writePlace,
+  writeReplicaLocation,
   writeSeverity,
   writeSpec,
   writeStep,
@@ -69,7 +69,7 @@ import type {
   OperationKind,
   OperationState,
   OperationStep,
-  ReplicaPlace,
+  ReplicaLocation,
   Severity,
   ShardDefaults,
   ShardSpec,
@@ -108,7 +108,7 @@ export type Command =
       readonly clientKey: string;
       readonly spec: ShardSpec;
       /** The hosts of the initial members. Their `replicaId` is ignored. */
-      readonly places: readonly ReplicaPlace[];
+      readonly places: readonly ReplicaLocation[];
       readonly atMs: number;
     }
   | { readonly kind: "updateSpec"; readonly shardId: ShardId; readonly spec: ShardSpec; readonly atMs: number }
@@ -283,7 +283,7 @@ function writeBody(w: ByteWriter, c: OwnCommand, version: RecordVersion): void {
     case "createShard":
       w.text(c.clientKey);
       writeSpec(w, c.spec, version);
-      writeList(w, c.places, writePlace);
+      writeList(w, c.places, writeReplicaLocation);
       return void w.u64(c.atMs);
     case "updateSpec":
       writeSpec(w.u64(c.shardId), c.spec, version);
@@ -382,7 +382,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
     kind: "createShard",
     clientKey: r.text(),
     spec: readSpec(r, version),
-    places: readList(r, readPlace),
+    places: readList(r, readReplicaLocation),
     atMs: r.u64(),
   }),
   updateSpec: (r, v) => ({ kind: "updateSpec", shardId: r.u64(), spec: readSpec(r, v), atMs: r.u64() }),

@@ -27,7 +27,7 @@ const GROUPS: readonly { readonly keeps: number; readonly has: (event: EventReco
 ];
 
 /** Returns the event log with the new event at its end. */
-export function withEvent(state: MasterState, event: EventRecord): readonly EventRecord[] {
+export function appendToEventLog(state: MasterState, event: EventRecord): readonly EventRecord[] {
   const events = [...state.events, event];
   if (events.length <= LIMITS.eventRingEntriesMax) return events;
   events.splice(supports(state, "commandsOf09") ? leastImportant(events) : 0, 1);

@@ -3,7 +3,7 @@
  * command is applied, so that all masters record the same events.
  */
 
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { Command } from "./commands.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { CommandResult } from "./result.js";
@@ -23,7 +23,7 @@ export interface NewEvent {
 }
 
 /** The state before a command was applied, as far as it is needed to describe the command in an event. */
-export interface Before {
+export interface StateBeforeCommand {
   readonly host: HostRecord | undefined;
   readonly operation: Operation | undefined;
   /** True if the command creates a keyspace that already existed. */
@@ -35,21 +35,25 @@ export interface Before {
   readonly count: (count: number, noun: string) => string;
 }
 
-export function before(state: MasterState, command: Command): Before {
+export function captureStateBeforeCommand(state: MasterState, command: Command): StateBeforeCommand {
   const hostId =
     command.kind === "registerHost" ? command.host.hostId : command.kind === "removeHost" ? command.hostId : "";
   const host = hostId === "" ? undefined : state.hosts.get(hostId);
   const ends = command.kind === "finishOperation" || command.kind === "cancelOperation";
   const operation = ends ? state.operations.get(command.operationId) : undefined;
   const hadKeyspace = command.kind === "createKeyspace" && state.keyspaces.has(command.spec.name);
-  return { host, operation, hadKeyspace, count: supports(state, "commandsOf09") ? counted : alwaysPlural };
+  return { host, operation, hadKeyspace, count: supports(state, "commandsOf09") ? pluralize : alwaysPlural };
 }
 
 function alwaysPlural(count: number, noun: string): string {
   return `${count} ${noun}s`;
 }
 
-export function eventOf(command: Command, result: CommandResult, was: Before): NewEvent | undefined {
+export function eventForCommand(
+  command: Command,
+  result: CommandResult,
+  was: StateBeforeCommand,
+): NewEvent | undefined {
   if (isRestoredKeyspaceCommand(command)) return restoredKeyspaceEvent(command, result, was);
   switch (command.kind) {
     case "registerHost":
@@ -115,7 +119,7 @@ export function eventOf(command: Command, result: CommandResult, was: Before): N
   }
 }
 
-function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult, { count }: Before): NewEvent | undefined {
+function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult, { count }: StateBeforeCommand): NewEvent | undefined {
   switch (c.kind) {
     case "createKeyspace": {
       const text = `keyspace ${c.spec.name}: ${count(c.shardIds.length, "shard")} of ${c.spec.app}`;
@@ -157,7 +161,7 @@ export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | unde
 function restoredKeyspaceEvent(
   c: RestoredKeyspaceCommand,
   { id }: CommandResult,
-  { count }: Before,
+  { count }: StateBeforeCommand,
 ): NewEvent | undefined {
   const tell = (kind: string, text: string): NewEvent => event(c.atMs, "info", kind, { subject: "", text });
   if (c.kind === "createCopy")

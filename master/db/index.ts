@@ -13,33 +13,37 @@ export {
   NO_BACKUPS,
 } from "./state/backups.js";
 export { isReplicaId, specProblem } from "./state/check.js";
-export { defaultAfterCreation, defaultAfterDeletion, defaultKeyspaceOf } from "./state/default-keyspace.js";
 export {
-  areFirstSlots,
-  growthOf,
+  defaultKeyspaceOf,
+  describeDefaultAfterCreation,
+  describeDefaultAfterDeletion,
+} from "./state/default-keyspace.js";
+export {
+  areValidRangeStarts,
+  growthSettingsOf,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
+  slotRangesOfKeyspace,
   slotsByShard,
-  slotsOf,
 } from "./state/keyspaces.js";
 export type { MasterReplacement } from "./state/master-replacement.js";
-export { copyStateOf, isRestoring, restoringKey } from "./state/restored-keyspaces.js";
+export { isRestoring, keyspaceRestoreStateOf, restoreClientKey } from "./state/restored-keyspaces.js";
 export { encodeSnapshot, SnapshotDecoder, stateHash } from "./state/snapshot.js";
 export {
   boundsOfSplit,
-  type Growth,
+  findRetiringSplit,
   isSplitOpen,
+  type KeyspaceGrowth,
   openSplits,
   retiredShardsOf,
-  retirementOf,
   type SlotBounds,
   type SplitChild,
   type SplitRecord,
 } from "./state/splits.js";
-export { MasterState, type MasterView, membersOfShard, placesOf } from "./state/state.js";
+export { currentAndPlannedHostsOf, MasterState, type MasterView, membersOfShard } from "./state/state.js";
 export { checkSupported, supports } from "./state/supports.js";
-export { changedKeys, compareInTable, type ReadonlyTable } from "./state/table.js";
+export { changedKeys, compareByTableOrder, type ReadonlyTable } from "./state/table.js";
 export * from "./state/types.js";
 export { applyBytes, applyCommand } from "./update.js";
-export { targetOf } from "./update-operations.js";
+export { stepTargetOf } from "./update-operations.js";
 export { compareMembership, sameSpec } from "./update-shards.js";

@@ -6,9 +6,9 @@
  */
 
 import { isOpError, OpError } from "../../shared/errors.js";
-import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
+import { FEATURE_LEVEL, newerVersionNeededMessage } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { encodeResult, type MachineResult } from "./result.js";
+import { type EncodedCommandResult, encodeResult } from "./result.js";
 import { encodeSnapshot, SnapshotDecoder, stateHash } from "./state/snapshot.js";
 import { MasterState, type MasterView } from "./state/state.js";
 import type { ShardRecord } from "./state/types.js";
@@ -36,7 +36,7 @@ export class MasterDb {
   }
 
   /** Returns one result per entry, in order. result.ts defines their encoding. */
-  update(entries: readonly Entry[]): readonly MachineResult[] {
+  update(entries: readonly Entry[]): readonly EncodedCommandResult[] {
     this.#view = undefined;
     const results = entries.map((entry) => {
       const result = encodeResult(applyBytes(this.#state, entry.cmd));
@@ -61,7 +61,7 @@ export class MasterDb {
 
   #checkLevel({ featureLevel }: MasterState): void {
     if (featureLevel <= FEATURE_LEVEL) return;
-    this.#refusal = new OpError("DL_ERR_VERSION", newerNeeded(featureLevel));
+    this.#refusal = new OpError("DL_ERR_VERSION", newerVersionNeededMessage(featureLevel));
     throw this.#refusal;
   }
 

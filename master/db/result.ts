@@ -11,7 +11,7 @@ export interface CommandResult {
 }
 
 /** Has the same structure as the Result of a NodeHost state machine. */
-export interface MachineResult {
+export interface EncodedCommandResult {
   readonly value: number;
   readonly data: Uint8Array;
 }
@@ -25,7 +25,7 @@ export function refused(code: ErrorCode, detail: string, id = 0): CommandResult 
 }
 
 /** `value` is 1 for "ok" and 0 for a refusal. */
-export function encodeResult(result: CommandResult): MachineResult {
+export function encodeResult(result: CommandResult): EncodedCommandResult {
   const data = new ByteWriter(64).u64(result.id).text(result.code).text(result.detail).finish();
   return { value: result.code === "ok" ? 1 : 0, data };
 }

@@ -4,13 +4,20 @@
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
-import { readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./state/records.js";
-import type { ReplicaPlace, ShardSpec } from "./state/types.js";
+import {
+  readList,
+  readReplicaLocation,
+  readSpec,
+  writeList,
+  writeReplicaLocation,
+  writeSpec,
+} from "./state/records.js";
+import type { ReplicaLocation, ShardSpec } from "./state/types.js";
 
 /** A shard to recover from one replica. */
 export interface RecoverEntry {
   readonly shardId: ShardId;
-  readonly survivor: ReplicaPlace;
+  readonly survivor: ReplicaLocation;
   /** The confirmed membership for which the recovery was planned. */
   readonly lineage: number;
   readonly cci: Index;
@@ -63,7 +70,7 @@ export function writeShardLifecycleCommand(w: ByteWriter, c: ShardLifecycleComma
     return;
   }
   writeList(w, c.entries, (to, entry) => {
-    writePlace(to.u64(entry.shardId), entry.survivor);
+    writeReplicaLocation(to.u64(entry.shardId), entry.survivor);
     to.u64(entry.lineage).u64(entry.cci);
   });
   writeList(w, c.lostHosts, (to, hostId) => to.text(hostId));
@@ -82,7 +89,7 @@ export const SHARD_LIFECYCLE_READERS: Readers = {
     kind: "recoverShards",
     entries: readList(r, (from) => ({
       shardId: from.u64(),
-      survivor: readPlace(from),
+      survivor: readReplicaLocation(from),
       lineage: from.u64(),
       cci: from.u64(),
     })),

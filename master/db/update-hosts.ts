@@ -1,7 +1,7 @@
 /** Applies commands to host records. */
 import type { HostId } from "../../shared/types/ids.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { isIdText } from "./state/check.js";
+import { hasValidIdLength } from "./state/check.js";
 import { LIST_ITEMS_MAX } from "./state/records.js";
 import type { MasterState } from "./state/state.js";
 import type { HostFacts, HostRecord } from "./state/types.js";
@@ -15,7 +15,7 @@ const PAST_DATA_SETS_MAX = 16;
  * set as lost.
  */
 export function registerHost(state: MasterState, host: HostFacts, atMs: number): CommandResult {
-  if (!isIdText(host.hostId) || !isIdText(host.dataSetId)) {
+  if (!hasValidIdLength(host.hostId) || !hasValidIdLength(host.dataSetId)) {
     return refused("DL_ERR_INVALID_ARGUMENT", "host id and data set id need 1 to 256 characters");
   }
   if (Object.keys(host.labels).length > LIST_ITEMS_MAX || host.apps.length > LIST_ITEMS_MAX) {

@@ -11,17 +11,17 @@ import { specProblem } from "./state/check.js";
 import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
 import {
   equalRanges,
-  growthOf,
+  growthSettingsOf,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceCommand,
   type KeyspaceRecord,
   type SlotRange,
-  slotsOf,
+  slotRangesOfKeyspace,
 } from "./state/keyspaces.js";
 import { pruneSplits } from "./state/split-outcome.js";
-import { retiredShardsOf, retirementOf } from "./state/splits.js";
+import { findRetiringSplit, retiredShardsOf } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
-import { closed } from "./update-operations.js";
+import { moveOperationToHistory } from "./update-operations.js";
 import { createShard, sameSpec, tombstoneShard, updateSpec } from "./update-shards.js";
 
 type Of<K extends KeyspaceCommand["kind"]> = Extract<KeyspaceCommand, { readonly kind: K }>;
@@ -60,7 +60,11 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
   }
   rememberOnlyKeyspace(state);
   const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
-  const growth = { ...growthOf(record), wasCreatedAuto: c.isAuto === true, wanted: c.isAuto ? "auto" : 0 } as const;
+  const growth = {
+    ...growthSettingsOf(record),
+    wasCreatedAuto: c.isAuto === true,
+    wanted: c.isAuto ? "auto" : 0,
+  } as const;
   // Setting `growth` makes earlier versions refuse a backup of shard 0. They would otherwise restore this keyspace with
   // slot ranges of equal size, which may be wrong.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
@@ -107,13 +111,13 @@ function isAsWanted(
   known: KeyspaceRecord,
   { spec, shardIds, isAuto }: Of<"createKeyspace">,
 ): boolean {
-  const { createdShards, wasCreatedAuto, wanted } = growthOf(known);
+  const { createdShards, wasCreatedAuto, wanted } = growthSettingsOf(known);
   const isOwn = (shardId: ShardId, i: number): boolean =>
     shardId === 0 ||
     (known.ranges.length === createdShards
       ? shardId === known.ranges[i]?.shardId
       : known.ranges.some((range) => range.shardId === shardId) ||
-        retirementOf(state, shardId)?.keyspace === known.name);
+        findRetiringSplit(state, shardId)?.keyspace === known.name);
   const isCount = isAuto
     ? wasCreatedAuto || wanted === "auto"
     : shardIds.length === createdShards || shardIds.length === wanted;
@@ -127,7 +131,7 @@ function givenShardsProblem(state: MasterState, app: string, shardIds: readonly 
   for (const shardId of given) {
     const shard = state.shards.get(shardId);
     if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
-    if (retirementOf(state, shardId)) return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
+    if (findRetiringSplit(state, shardId)) return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
     if (shard.spec.app !== app) {
       return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} has app ${shard.spec.app}, the keyspace ${app}`);
     }
@@ -195,12 +199,12 @@ function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: numbe
     state.splits.set(split.shardId, { ...split, keyspace: "" });
     const [shard, operation] = [state.shards.get(split.shardId), state.operations.get(split.splitId)];
     if (split.stage !== "preparing" || shard === undefined || operation === undefined) continue;
-    closed(state, operation, { state: "canceled", note: "the keyspace is deleted", atMs });
+    moveOperationToHistory(state, operation, { state: "canceled", note: "the keyspace is deleted", atMs });
     state.putShard({ ...shard, operationId: 0 });
   }
   const equal = equalRanges(keyspace.ranges.map(({ shardId }) => shardId));
   if (keyspace.ranges.every(({ firstSlot }, at) => firstSlot === equal[at]?.firstSlot)) return ok();
-  for (const [shardId, { firstSlot, lastSlot }] of slotsOf(keyspace)) {
+  for (const [shardId, { firstSlot, lastSlot }] of slotRangesOfKeyspace(keyspace)) {
     if (shardId !== 0) state.formerSlots.set(shardId, { firstSlot, lastSlot });
   }
   return ok();

@@ -6,10 +6,10 @@
 import type { Command } from "./commands.js";
 import { NEW_REPLICA } from "./commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { clip } from "./state/check.js";
+import { truncateCommandText } from "./state/check.js";
 import { abortSplit } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
-import type { Operation, OperationNote, OperationStep, ReplicaPlace, ShardRecord } from "./state/types.js";
+import type { Operation, OperationNote, OperationStep, ReplicaLocation, ShardRecord } from "./state/types.js";
 
 type Open = Extract<Command, { readonly kind: "openOperation" }>;
 type Advance = Extract<Command, { readonly kind: "advanceOperation" }>;
@@ -43,10 +43,11 @@ export function openOperation(state: MasterState, c: Open): CommandResult {
   const fresh = c.steps.some((s) => s.targets.some((t) => t.replicaId === NEW_REPLICA));
   const newId = state.nextReplicaId;
   if (fresh) state.nextReplicaId += 1;
-  const settle = (t: ReplicaPlace): ReplicaPlace => (t.replicaId === NEW_REPLICA ? { ...t, replicaId: newId } : t);
+  const settle = (t: ReplicaLocation): ReplicaLocation =>
+    t.replicaId === NEW_REPLICA ? { ...t, replicaId: newId } : t;
   const steps = c.steps.map((s, i) => ({ ...expecting(s, i === 0 ? c : NOTHING), targets: s.targets.map(settle) }));
   const { operation: kind, shardId, reason } = c;
-  const what = { operationId: state.nextOperationId, kind, shardId, reason: clip(reason), steps };
+  const what = { operationId: state.nextOperationId, kind, shardId, reason: truncateCommandText(reason), steps };
   const operation = newOperation(what, c.atMs);
   state.nextOperationId += 1;
   state.putShard(withDataSets({ ...shard, operationId: operation.operationId }, steps), operation);
@@ -113,7 +114,7 @@ export function advanceOperation(state: MasterState, c: Advance): CommandResult 
     step: c.toStep,
     attempt: c.toStep === c.fromStep ? operation.attempt + 1 : 1,
     attempts: operation.attempts + 1,
-    note: clip(c.note),
+    note: truncateCommandText(c.note),
     updatedAtMs: c.atMs,
     history: noted(operation, c.atMs, c.note),
   };
@@ -130,7 +131,7 @@ export function finishOperation(state: MasterState, c: Finish): CommandResult {
   }
   const shard = state.shards.get(operation.shardId);
   if (shard === undefined) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${operation.shardId}`);
-  closed(state, operation, c);
+  moveOperationToHistory(state, operation, c);
   state.putShard({ ...shard, operationId: 0, failure: failureAfter(shard, operation, c) });
   return ok(c.operationId);
 }
@@ -148,12 +149,12 @@ function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): Shar
     operationId: operation.operationId,
     replicaId: target?.replicaId ?? 0,
     hostId: target?.hostId ?? "",
-    reason: clip(c.note),
+    reason: truncateCommandText(c.note),
   };
 }
 
 /** Returns the target replica of the operation's first step of this kind, or undefined if there is no such step. */
-export function targetOf(operation: Operation, kind: OperationStep["kind"]): ReplicaPlace | undefined {
+export function stepTargetOf(operation: Operation, kind: OperationStep["kind"]): ReplicaLocation | undefined {
   return operation.steps.find((s) => s.kind === kind)?.targets[0];
 }
 
@@ -163,10 +164,16 @@ type OperationEnd = Pick<Finish, "state" | "note" | "atMs">;
  * Appends the operation to the history of finished operations. The caller must clear the shard's `operationId`. If the
  * operation is a split whose children have not been given their slots yet, the split is aborted.
  */
-export function closed(state: MasterState, operation: Operation, end: OperationEnd): void {
+export function moveOperationToHistory(state: MasterState, operation: Operation, end: OperationEnd): void {
   const { note, atMs } = end;
   const history = noted(operation, atMs, `${end.state}: ${note}`);
-  const ended: Operation = { ...operation, state: end.state, note: clip(note), updatedAtMs: atMs, history };
+  const ended: Operation = {
+    ...operation,
+    state: end.state,
+    note: truncateCommandText(note),
+    updatedAtMs: atMs,
+    history,
+  };
   state.history = [...state.history.slice(1 - ENDED_MAX), ended];
   const split = state.splits.get(operation.shardId);
   if (split?.splitId === operation.operationId && split.stage === "preparing") abortSplit(state, split, atMs);
@@ -174,5 +181,5 @@ export function closed(state: MasterState, operation: Operation, end: OperationE
 
 function noted(operation: Operation, atMs: number, text: string): readonly OperationNote[] {
   if (text === "") return operation.history;
-  return [...operation.history.slice(1 - NOTES_MAX), { atMs, text: clip(text) }];
+  return [...operation.history.slice(1 - NOTES_MAX), { atMs, text: truncateCommandText(text) }];
 }

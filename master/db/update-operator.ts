@@ -2,29 +2,33 @@
 import type { HostId } from "../../shared/types/ids.js";
 import type { OperatorCommand } from "./operator-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { clip } from "./state/check.js";
+import { truncateCommandText } from "./state/check.js";
 import type { MasterState } from "./state/state.js";
 import type { HostRecord } from "./state/types.js";
 import { updateHostRecord } from "./update-hosts.js";
-import { closed, targetOf } from "./update-operations.js";
+import { moveOperationToHistory, stepTargetOf } from "./update-operations.js";
 
 export function applyOperatorCommand(state: MasterState, c: OperatorCommand): CommandResult {
   switch (c.kind) {
     case "drainHosts":
-      return updateAll(state, c.hostIds, (host) => drainChange(state, host, c.draining, c.atMs));
+      return updateAll(state, c.hostIds, (host) => drainingFieldsOf(state, host, c.draining, c.atMs));
     case "acknowledgeLoss": {
       const acknowledgedAtMs = c.acknowledged ? Math.max(1, c.atMs) : 0;
       return updateAll(state, c.hostIds, () => ({ acknowledgedAtMs }));
     }
     case "setScheduler":
-      state.scheduler = { paused: c.paused, reason: clip(c.reason), changedAtMs: c.atMs };
+      state.scheduler = { paused: c.paused, reason: truncateCommandText(c.reason), changedAtMs: c.atMs };
       return ok();
     case "cancelOperation":
       return cancelOperation(state, c);
     case "holdShard": {
       const shard = state.shards.get(c.shardId);
       if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
-      state.putShard({ ...shard, holdUntilMs: c.untilMs, holdReason: c.untilMs === 0 ? "" : clip(c.reason) });
+      state.putShard({
+        ...shard,
+        holdUntilMs: c.untilMs,
+        holdReason: c.untilMs === 0 ? "" : truncateCommandText(c.reason),
+      });
       return ok(c.shardId);
     }
   }
@@ -34,7 +38,7 @@ export function applyOperatorCommand(state: MasterState, c: OperatorCommand): Co
  * Returns the fields of the host record that change when draining starts or ends. Draining a host that is already
  * draining does not reset the start time.
  */
-export function drainChange(
+export function drainingFieldsOf(
   state: MasterState,
   host: HostRecord,
   draining: boolean,
@@ -82,13 +86,13 @@ function cancelOperation(
   if (operation.kind === "split" && state.splits.get(shard.shardId)?.stage === "published") {
     return refused("DL_ERR_REJECTED", `operation ${c.operationId}: the new shards have the slots already`);
   }
-  const newMember = targetOf(operation, "promote");
+  const newMember = stepTargetOf(operation, "promote");
   if (newMember !== undefined && shard.confirmed?.voters.has(newMember.replicaId) === true) {
     const what = `replica ${newMember.replicaId} votes already, only the old one is still to go`;
     return refused("DL_ERR_REJECTED", `operation ${c.operationId}: ${what}`);
   }
-  closed(state, operation, { state: "canceled", note: c.reason, atMs: c.atMs });
-  const hold = c.holdUntilMs === 0 ? {} : { holdUntilMs: c.holdUntilMs, holdReason: clip(c.reason) };
+  moveOperationToHistory(state, operation, { state: "canceled", note: c.reason, atMs: c.atMs });
+  const hold = c.holdUntilMs === 0 ? {} : { holdUntilMs: c.holdUntilMs, holdReason: truncateCommandText(c.reason) };
   state.putShard({ ...shard, operationId: 0, ...hold });
   return ok(c.operationId);
 }

@@ -1,10 +1,15 @@
 /** Applies the commands that restore a backup into a new keyspace or shard (see restored-keyspaces.ts). */
 
 import { type CommandResult, ok, refused } from "./result.js";
-import { isIdText, specProblem } from "./state/check.js";
+import { hasValidIdLength, specProblem } from "./state/check.js";
 import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
-import { areFirstSlots, equalRanges, growthOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
-import { copyStateOf, isRestoring, type RestoredKeyspaceCommand, restoringKey } from "./state/restored-keyspaces.js";
+import { areValidRangeStarts, equalRanges, growthSettingsOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
+import {
+  isRestoring,
+  keyspaceRestoreStateOf,
+  type RestoredKeyspaceCommand,
+  restoreClientKey,
+} from "./state/restored-keyspaces.js";
 import type { MasterState } from "./state/state.js";
 
 type Of<K extends RestoredKeyspaceCommand["kind"]> = Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
@@ -24,7 +29,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     const replicaId = state.nextReplicaId++;
     state.putShard({
       shardId,
-      clientKey: restoringKey(source, shardId),
+      clientKey: restoreClientKey(source, shardId),
       spec: { ...spec, name: freeName(state, places.length === 1 ? spec.name : `${spec.name}-${at + 1}`) },
       specRevision: state.revision,
       bootstrap: [{ ...place, replicaId }],
@@ -48,7 +53,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
   // Setting `growth` makes earlier versions refuse a backup of shard 0. They would otherwise restore this keyspace with
   // slot ranges of equal size, which may be wrong.
   if (isKeyspace)
-    state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthOf(record) });
+    state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthSettingsOf(record) });
   return ok(shardIds[0]);
 }
 
@@ -57,13 +62,13 @@ function createProblem(state: MasterState, c: Of<"createCopy">): CommandResult |
   const { name } = spec;
   if (isKeyspace && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   if (!isKeyspace && state.names.has(name)) return refused("DL_ERR_SHARD_EXISTS", `a shard has the name ${name}`);
-  const problem = name === "" || !isIdText(source) ? "the copy needs a name and a source" : specProblem(spec);
+  const problem = name === "" || !hasValidIdLength(source) ? "the copy needs a name and a source" : specProblem(spec);
   if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
   const most = isKeyspace ? KEYSPACE_SHARDS_MAX : 1;
   if (places.length < 1 || places.length > most) {
     return refused("DL_ERR_INVALID_ARGUMENT", `${places.length} shards, expected 1 to ${most}`);
   }
-  if (c.firstSlots !== undefined && (c.firstSlots.length !== places.length || !areFirstSlots(c.firstSlots))) {
+  if (c.firstSlots !== undefined && (c.firstSlots.length !== places.length || !areValidRangeStarts(c.firstSlots))) {
     return refused("DL_ERR_INVALID_ARGUMENT", "each shard needs a first slot, and they must rise from 0");
   }
   const unfit = places.find(({ hostId, dataSetId }) => {
@@ -96,8 +101,9 @@ function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandR
 function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCopy">): CommandResult {
   const record = state.keyspaces.get(old);
   if (record === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", old);
-  if (copyStateOf(record, state.shards) !== "restored") return refused("DL_ERR_REJECTED", `${old} is no complete copy`);
-  if (!isIdText(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
+  if (keyspaceRestoreStateOf(record, state.shards) !== "restored")
+    return refused("DL_ERR_REJECTED", `${old} is no complete copy`);
+  if (!hasValidIdLength(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
   // A restored keyspace that takes over the name of the default keyspace becomes the default, even if another keyspace

@@ -13,7 +13,7 @@ import type { RecoverEntry, ShardLifecycleCommand } from "./shard-commands.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import { updateHostRecord } from "./update-hosts.js";
-import { closed, newOperation } from "./update-operations.js";
+import { moveOperationToHistory, newOperation } from "./update-operations.js";
 import { updateSpec } from "./update-shards.js";
 
 export function applyShardLifecycleCommand(state: MasterState, c: ShardLifecycleCommand): CommandResult {
@@ -66,7 +66,8 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
     const shard = state.shards.get(shardId);
     if (shard === undefined) continue;
     const before = state.operations.get(shard.operationId);
-    if (before !== undefined) closed(state, before, { state: "canceled", note: "the shard is recovered", atMs });
+    if (before !== undefined)
+      moveOperationToHistory(state, before, { state: "canceled", note: "the shard is recovered", atMs });
     const steps = [
       { kind: "goOnAlone", targets: [survivor], expectedLineage: lineage, expectedCci: cci } as const,
     ] as const;

@@ -11,12 +11,12 @@ import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { Command, ConfirmEntry } from "./commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { isIdText, isReplicaId, specProblem } from "./state/check.js";
+import { hasValidIdLength, isReplicaId, specProblem } from "./state/check.js";
 import { writeSpec } from "./state/records.js";
 import { endSplitOfDeleted } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
-import type { ReplicaPlace, ShardRecord, ShardSpec } from "./state/types.js";
-import { closed, newOperation } from "./update-operations.js";
+import type { ReplicaLocation, ShardRecord, ShardSpec } from "./state/types.js";
+import { moveOperationToHistory, newOperation } from "./update-operations.js";
 
 type CreateShard = Extract<Command, { readonly kind: "createShard" }>;
 type TombstoneShard = Extract<Command, { readonly kind: "tombstoneShard" }>;
@@ -26,7 +26,8 @@ export function createShard(state: MasterState, c: CreateShard): CommandResult {
   if (existing !== undefined) return existing;
   const problem = specProblem(c.spec);
   if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
-  if (c.clientKey !== "" && !isIdText(c.clientKey)) return refused("DL_ERR_INVALID_ARGUMENT", "client key is too long");
+  if (c.clientKey !== "" && !hasValidIdLength(c.clientKey))
+    return refused("DL_ERR_INVALID_ARGUMENT", "client key is too long");
   const refusal = placesProblem(state, c);
   if (refusal !== undefined) return refusal;
 
@@ -36,7 +37,7 @@ export function createShard(state: MasterState, c: CreateShard): CommandResult {
   state.nextShardId += 1;
   state.nextReplicaId += c.places.length;
   state.nextOperationId += 1;
-  const bootstrap: ReplicaPlace[] = c.places.map((p, i) => ({ ...p, replicaId: first + i }));
+  const bootstrap: ReplicaLocation[] = c.places.map((p, i) => ({ ...p, replicaId: first + i }));
   const steps = [{ kind: "create", targets: bootstrap, expectedLineage: 0, expectedCci: 0 }] as const;
   const operation = newOperation({ operationId, kind: "create", shardId, reason: "new shard", steps }, c.atMs);
   const shard: ShardRecord = {
@@ -133,7 +134,7 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
   if (shard.tombstone) return ok(c.shardId);
   const operation = state.operations.get(shard.operationId);
   if (operation !== undefined) {
-    closed(state, operation, { state: "canceled", note: "the shard is deleted", atMs: c.atMs });
+    moveOperationToHistory(state, operation, { state: "canceled", note: "the shard is deleted", atMs: c.atMs });
   }
   endSplitOfDeleted(state, c.shardId);
   state.formerSlots.delete(c.shardId);

@@ -1,18 +1,19 @@
 /**
  * Applies the commands that split a parent shard into two children (see splits.ts). A split is the parent's open
  * operation, so the parent's members cannot change meanwhile. If that operation ends for any reason before
- * `publishSplit` has given the slots to the children, `closed` in update-operations.ts aborts the split.
+ * `publishSplit` has given the slots to the children, `moveOperationToHistory` in update-operations.ts aborts the
+ * split.
  */
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import { clip } from "./state/check.js";
-import { growthOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./state/keyspaces.js";
+import { truncateCommandText } from "./state/check.js";
+import { growthSettingsOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./state/keyspaces.js";
 import { publishSplit } from "./state/split-outcome.js";
 import {
+  findRetiringSplit,
   isSplitOpen,
   openSplits,
-  retirementOf,
   type SlotBounds,
   type SplitChild,
   type SplitCommand,
@@ -20,7 +21,7 @@ import {
 } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import type { ShardRecord } from "./state/types.js";
-import { closed, newOperation } from "./update-operations.js";
+import { moveOperationToHistory, newOperation } from "./update-operations.js";
 
 type Of<K extends SplitCommand["kind"]> = Extract<SplitCommand, { readonly kind: K }>;
 
@@ -69,7 +70,13 @@ function beginSplit(state: MasterState, c: Of<"beginSplit">): CommandResult {
   ];
   const times = { pauseMaxMs: c.pauseMaxMs, begunAtMs: atMs, changedAtMs: atMs };
   state.splits.set(shardId, { shardId, splitId, keyspace, stage: "preparing", children, ...times });
-  const what = { operationId: splitId, kind: "split", shardId, reason: clip(c.reason), steps: STEPS } as const;
+  const what = {
+    operationId: splitId,
+    kind: "split",
+    shardId,
+    reason: truncateCommandText(c.reason),
+    steps: STEPS,
+  } as const;
   state.putShard({ ...shard, operationId: splitId }, newOperation(what, atMs));
   return ok(splitId);
 }
@@ -135,7 +142,7 @@ function end(state: MasterState, split: SplitRecord, atMs: number): CommandResul
   const operation = state.operations.get(splitId);
   if (shard === undefined || operation === undefined) return ok(splitId);
   const note = `shards ${children.map((child) => child.shardId).join(" and ")} have its objects`;
-  closed(state, operation, { state: "done", note, atMs });
+  moveOperationToHistory(state, operation, { state: "done", note, atMs });
   state.putShard({ ...shard, operationId: 0 });
   return ok(splitId);
 }
@@ -152,7 +159,7 @@ function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
     const { confirmed: membership, tombstone } = state.shards.get(child.shardId) ?? {};
     const lastSlot = (c.children[at + 1]?.firstSlot ?? slots.lastSlot + 1) - 1;
     const isFree =
-      membership !== undefined && !tombstone && !owners.has(child.shardId) && !retirementOf(state, child.shardId);
+      membership !== undefined && !tombstone && !owners.has(child.shardId) && !findRetiringSplit(state, child.shardId);
     return isFree && child.firstSlot <= lastSlot ? [{ ...child, lastSlot, membership, places: [] }] : [];
   });
   const [low, high] = children;
@@ -179,7 +186,7 @@ function setWantedShards(state: MasterState, c: Of<"setWantedShards">): CommandR
   if (wanted !== "auto" && wanted > KEYSPACE_SHARDS_MAX) {
     return refused("DL_ERR_INVALID_ARGUMENT", `${wanted} shards, expected at most ${KEYSPACE_SHARDS_MAX}`);
   }
-  const growth = { ...growthOf(keyspace), wanted, allowsPause, failures: 0, failedAtMs: 0 };
+  const growth = { ...growthSettingsOf(keyspace), wanted, allowsPause, failures: 0, failedAtMs: 0 };
   state.keyspaces.set(c.keyspace, { ...keyspace, growth });
   return ok();
 }

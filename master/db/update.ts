@@ -5,14 +5,14 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
-import { withEvent } from "./event-retention.js";
-import { before, eventOf, splitEvent } from "./events.js";
+import { appendToEventLog } from "./event-retention.js";
+import { captureStateBeforeCommand, eventForCommand, splitEvent } from "./events.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
 import { isShardLifecycleCommand } from "./shard-commands.js";
 import { applyBackupCommand } from "./state/backups.js";
-import { clip, isReplicaId } from "./state/check.js";
+import { isReplicaId, truncateCommandText } from "./state/check.js";
 import { isKeyspaceCommand } from "./state/keyspaces.js";
 import { isRestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import { isSplitCommand } from "./state/splits.js";
@@ -20,7 +20,7 @@ import type { MasterState } from "./state/state.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
 import { applyKeyspaceCommand } from "./update-keyspaces.js";
 import { advanceOperation, finishOperation, openOperation } from "./update-operations.js";
-import { applyOperatorCommand, drainChange } from "./update-operator.js";
+import { applyOperatorCommand, drainingFieldsOf } from "./update-operator.js";
 import { applyRecoveryCommand } from "./update-recovery.js";
 import { applyRestoredKeyspaceCommand } from "./update-restored-keyspaces.js";
 import { applyScrubCommand } from "./update-scrub.js";
@@ -43,10 +43,10 @@ export function applyBytes(state: MasterState, bytes: Uint8Array): CommandResult
 
 export function applyCommand(state: MasterState, command: Command): CommandResult {
   state.revision += 1;
-  const was = before(state, command);
+  const was = captureStateBeforeCommand(state, command);
   const result = dispatch(state, command);
   if (result.code !== "ok") return result;
-  const event = isSplitCommand(command) ? splitEvent(command, state) : eventOf(command, result, was);
+  const event = isSplitCommand(command) ? splitEvent(command, state) : eventForCommand(command, result, was);
   if (event !== undefined) appendEvent(state, { kind: "appendEvent", ...event });
   return result;
 }
@@ -60,12 +60,15 @@ function dispatch(state: MasterState, command: Command): CommandResult {
     case "setAdmitted":
       return updateHostRecord(state, command.hostId, { admitted: command.admitted });
     case "setMaintenance": {
-      const maintenance = { maintenanceUntilMs: command.untilMs, maintenanceReason: clip(command.reason) };
+      const maintenance = {
+        maintenanceUntilMs: command.untilMs,
+        maintenanceReason: truncateCommandText(command.reason),
+      };
       return updateHostRecord(state, command.hostId, maintenance);
     }
     case "setDraining": {
       const host = state.hosts.get(command.hostId);
-      const change = host === undefined ? {} : drainChange(state, host, command.draining, command.atMs);
+      const change = host === undefined ? {} : drainingFieldsOf(state, host, command.draining, command.atMs);
       return updateHostRecord(state, command.hostId, change);
     }
     case "removeHost":
@@ -138,9 +141,16 @@ function removeHost(state: MasterState, c: Extract<Command, { readonly kind: "re
 function appendEvent(state: MasterState, c: Extract<Command, { readonly kind: "appendEvent" }>): CommandResult {
   const { atMs, severity } = c;
   const sequence = state.nextEventSequence;
-  const event = { sequence, atMs, severity, kind: clip(c.event), subject: clip(c.subject), text: clip(c.text) };
+  const event = {
+    sequence,
+    atMs,
+    severity,
+    kind: truncateCommandText(c.event),
+    subject: truncateCommandText(c.subject),
+    text: truncateCommandText(c.text),
+  };
   state.nextEventSequence += 1;
-  state.events = withEvent(state, event);
+  state.events = appendToEventLog(state, event);
   return ok(sequence);
 }
 

@@ -7,15 +7,15 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";
 import type { DetectorView } from "./types.js";
 
-export interface Observed {
+export interface CurrentReportsSource {
   readonly detector: Pick<DetectorView, "hosts">;
   readonly reports: ReportView;
 }
 
 export class CurrentReports {
-  readonly #observed: Observed;
+  readonly #observed: CurrentReportsSource;
 
-  constructor(observed: Observed) {
+  constructor(observed: CurrentReportsSource) {
     this.#observed = observed;
   }
 

@@ -11,8 +11,8 @@
  * follows the jump only if the jump persists. A new leading master continues from the time that the hosts received from
  * the previous leader.
  */
-import { type ClockRange, countVotes } from "../../shared/clock-votes.js";
-import { machineOf, type Placed } from "../../shared/input/host-port.js";
+import { type ClockRange, medianClockRange } from "../../shared/clock-votes.js";
+import { type HostLocation, machineOf } from "../../shared/input/host-port.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
 
 /** The median is cached for this long, because computing it for every report is too expensive with many hosts. */
@@ -31,10 +31,10 @@ const WAIT_MAX_MS = 4_000;
  */
 const STEP_MS = 10_000;
 /** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
-export const STEP_WAIT_MS = 300_000;
+export const CLOCK_JUMP_WAIT_MS = 300_000;
 
 /** The times in a host's report, in milliseconds since 1970. 0 or absent if the host does not report them. */
-export interface ReportedClock extends Placed {
+export interface ReportedClock extends HostLocation {
   /** The wall clock of the host's machine. */
   readonly clockMs?: number | undefined;
   /** The deployment's time, as the host has received it from the masters. */
@@ -45,7 +45,7 @@ export interface ReportedClock extends Placed {
  * An event about a large clock jump: the deployment's time ignores the jump for now ("held"), has followed it
  * ("followed"), or the clocks have jumped back ("returned").
  */
-export interface ClockStep {
+export interface ClockJumpEvent {
   readonly kind: "held" | "followed" | "returned";
   /** Positive if the clocks went forward. */
   readonly stepMs: number;
@@ -59,14 +59,14 @@ interface Clock {
   readonly heardMs: TimeMs;
 }
 
-interface Member extends Placed {
+interface Member extends HostLocation {
   readonly hostId: HostId;
 }
 
 export interface DeploymentClockOptions {
   /** The hosts that have members of shards, and were not removed. */
   readonly members?: () => readonly Member[];
-  readonly onStep?: (step: ClockStep) => void;
+  readonly onStep?: (step: ClockJumpEvent) => void;
   /** True if the deployment has only one host, so that there are no other clocks to wait for. */
   readonly isAlone?: boolean | undefined;
 }
@@ -74,7 +74,7 @@ export interface DeploymentClockOptions {
 export class DeploymentClock {
   readonly #clocks = new Map<HostId, Clock>();
   readonly #members: () => readonly Member[];
-  readonly #onStep: (step: ClockStep) => void;
+  readonly #onStep: (step: ClockJumpEvent) => void;
   readonly #waitMaxMs: number;
   #offsetMs: number | undefined;
   /** The largest number of machines on which the time has been based. */
@@ -132,7 +132,7 @@ export class DeploymentClock {
       .filter(({ hostId }) => !this.#clocks.has(hostId))
       .map((host) => ({ machine: machineOf(host), offsetMs: undefined }));
     const count = (offsetOf: (clock: Clock) => number): ClockRange =>
-      countVotes([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
+      medianClockRange([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
     const range = count(({ machineOffsetMs }) => machineOffsetMs);
     const agreedMs = agreedOf(clocks);
     // Adopt the time that the hosts already use, at the start and after a long pause in which another master may have
@@ -165,7 +165,7 @@ export class DeploymentClock {
       this.#held = { stepMs, sinceMs: nowMs };
       this.#onStep({ kind: "held", stepMs });
     }
-    return nowMs - this.#held.sinceMs < STEP_WAIT_MS;
+    return nowMs - this.#held.sinceMs < CLOCK_JUMP_WAIT_MS;
   }
 }
 
@@ -186,5 +186,5 @@ function agreedOf(clocks: readonly Clock[]): number | undefined {
   const votes = clocks.flatMap(({ machine, agreedOffsetMs: offsetMs }) =>
     offsetMs === undefined ? [] : { machine, offsetMs },
   );
-  return votes.length === 0 ? undefined : countVotes(votes).fromMs;
+  return votes.length === 0 ? undefined : medianClockRange(votes).fromMs;
 }

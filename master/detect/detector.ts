@@ -20,17 +20,17 @@ import { isConnecting } from "../../shared/types/report-rows.js";
 import { EffectiveClock } from "./clock.js";
 import { recordUnreachable, updateFailingHosts } from "./failing.js";
 import { type ReportVerdict, TrackedHost } from "./host.js";
-import { type Attempt, type Contacts, judgeContacts } from "./isolation.js";
+import { analyzePeerConnectivity, type PeerConnectionAttempt, type PeerConnectivity } from "./isolation.js";
 import { MachineTally } from "./machines.js";
 import { OutageGuard } from "./outage.js";
 import type { DetectTiming } from "./timing.js";
 import type {
   ApiProbe,
+  DetectorMode,
   DetectorView,
   HostState,
   HostView,
   Liveness,
-  Mode,
   ModeReason,
   RegisteredHost,
 } from "./types.js";
@@ -81,8 +81,8 @@ export class FailureDetector {
   #downs = 0;
   /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
   #unasked: ApiProbe | undefined;
-  /** The value of `Contacts.unreached` (isolation.ts). It is updated at each tick. */
-  #unreached: Contacts["unreached"] = new Set();
+  /** The value of `PeerConnectivity.unreached` (isolation.ts). It is updated at each tick. */
+  #unreached: PeerConnectivity["unreached"] = new Set();
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
   #missed: ReadonlySet<Target> | undefined;
 
@@ -509,7 +509,7 @@ export class FailureDetector {
       if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);
     }
-    const { isolated, reached, unreached } = judgeContacts(this.#connectionAttempts(hosts));
+    const { isolated, reached, unreached } = analyzePeerConnectivity(this.#connectionAttempts(hosts));
     this.#unreached = unreached;
     // An isolated host stays isolated until a peer reaches it. That no peer is trying to connect proves nothing.
     for (const host of hosts.values()) {
@@ -518,8 +518,8 @@ export class FailureDetector {
     }
   }
 
-  #connectionAttempts(hosts: ReadonlyMap<HostId, TrackedHost>): Attempt[] {
-    const attempts: Attempt[] = [];
+  #connectionAttempts(hosts: ReadonlyMap<HostId, TrackedHost>): PeerConnectionAttempt[] {
+    const attempts: PeerConnectionAttempt[] = [];
     for (const caller of hosts.values()) {
       const from = caller.hostId;
       for (const contact of caller.contacts) {
@@ -643,7 +643,7 @@ export class FailureDetector {
     }
   }
 
-  #mode(): { readonly mode: Mode; readonly reasons: readonly ModeReason[] } {
+  #mode(): { readonly mode: DetectorMode; readonly reasons: readonly ModeReason[] } {
     if (!this.#leading) return { mode: "standby", reasons: [{ kind: "standby" }] };
     if (!this.#linked) return { mode: "observer", reasons: [{ kind: "deaf", cause: "link" }] };
     if (!this.#clock.running) return { mode: "observer", reasons: [{ kind: "deaf", cause: "probes" }] };

@@ -1,27 +1,27 @@
 /** Public interface of master/detect: which hosts are alive, what they reported, and whether the master may act. */
 export { announcedSilences, eventKindOf } from "./announced-silence.js";
 export { CurrentReports } from "./current.js";
-export { type ClockStep, DeploymentClock, STEP_WAIT_MS } from "./deployment-clock.js";
+export { CLOCK_JUMP_WAIT_MS, type ClockJumpEvent, DeploymentClock } from "./deployment-clock.js";
 export { FailureDetector } from "./detector.js";
 export type { ReportVerdict } from "./host.js";
 export { HOST_STATES } from "./host-states.js";
-export { type LoadCurves, writeWeight } from "./load-history.js";
+export { type LoadCurves, writeLatencyWeight } from "./load-history.js";
 export {
   type HostReport,
   type LeaderClaim,
-  type Mismatch,
   type ReplicaObservation,
+  type ReportChecksumMismatch,
   ReportStore,
   type ReportView,
 } from "./report-store.js";
 export { type DetectTiming, deriveTiming, timingProblems } from "./timing.js";
 export {
   type ApiProbe,
+  type DetectorMode,
   type DetectorView,
   type HostState,
   type HostView,
   type Liveness,
-  type Mode,
   type ModeReason,
   type RegisteredHost,
   registeredHosts,

@@ -4,11 +4,11 @@ import { test } from "node:test";
 import type { PeerContact } from "../../shared/types/control.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { deriveTiming, FailureDetector } from "./index.js";
-import { type Attempt, judgeContacts } from "./isolation.js";
+import { analyzePeerConnectivity, type PeerConnectionAttempt } from "./isolation.js";
 
 /** A ring in which each host calls the next three. Calls for which `broken` returns true fail. */
-function ring(count: number, broken: (from: number, to: number) => boolean): Attempt[] {
-  const attempts: Attempt[] = [];
+function ring(count: number, broken: (from: number, to: number) => boolean): PeerConnectionAttempt[] {
+  const attempts: PeerConnectionAttempt[] = [];
   for (let from = 0; from < count; from++) {
     for (let step = 1; step <= Math.min(3, count - 1); step++) {
       const to = (from + step) % count;
@@ -19,7 +19,8 @@ function ring(count: number, broken: (from: number, to: number) => boolean): Att
   return attempts;
 }
 
-const isolated = (attempts: readonly Attempt[]): string[] => [...judgeContacts(attempts).isolated.keys()].sort();
+const isolated = (attempts: readonly PeerConnectionAttempt[]): string[] =>
+  [...analyzePeerConnectivity(attempts).isolated.keys()].sort();
 
 test("the host whose connections fail is isolated, and not those that cannot reach it", () => {
   for (const count of [3, 4, 7, 20]) {
@@ -63,7 +64,7 @@ test("a partition of a large deployment is judged as fast as a healthy one, and 
 });
 
 test("the reason names both directions and the reported errors", () => {
-  const { isolated: found } = judgeContacts(ring(4, (from, to) => from === 1 || to === 1));
+  const { isolated: found } = analyzePeerConnectivity(ring(4, (from, to) => from === 1 || to === 1));
   assert.equal(found.get("h1"), "3 of 3 hosts cannot reach it, it cannot reach 3 of 3 hosts (host h0 says: refused)");
 });
 

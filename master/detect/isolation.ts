@@ -7,11 +7,11 @@
  * connections no longer count against its peers.
  */
 
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId } from "../../shared/types/ids.js";
 
 /** Connection attempts from one host to another. */
-export interface Attempt {
+export interface PeerConnectionAttempt {
   readonly from: HostId;
   readonly to: HostId;
   readonly connected: boolean;
@@ -20,7 +20,7 @@ export interface Attempt {
   readonly why: string;
 }
 
-export interface Contacts {
+export interface PeerConnectivity {
   /** Isolated hosts with the reason. */
   readonly isolated: ReadonlyMap<HostId, string>;
   /** Hosts whose outgoing connection attempts, or whose incoming ones, have all been unsuccessful so far. */
@@ -36,7 +36,7 @@ interface Tally {
   readonly failedCalled: number;
 }
 
-export function judgeContacts(attempts: readonly Attempt[]): Contacts {
+export function analyzePeerConnectivity(attempts: readonly PeerConnectionAttempt[]): PeerConnectivity {
   return {
     isolated: isolatedHosts(attempts.filter((a) => a.connected || a.failed)),
     unreached: unreachedHosts(attempts),
@@ -44,7 +44,7 @@ export function judgeContacts(attempts: readonly Attempt[]): Contacts {
   };
 }
 
-function unreachedHosts(attempts: readonly Attempt[]): ReadonlySet<HostId> {
+function unreachedHosts(attempts: readonly PeerConnectionAttempt[]): ReadonlySet<HostId> {
   const calls = new Map<HostId, boolean>();
   const called = new Map<HostId, boolean>();
   for (const { from, to, connected } of attempts) {
@@ -54,10 +54,10 @@ function unreachedHosts(attempts: readonly Attempt[]): ReadonlySet<HostId> {
   return new Set([...calls, ...called].filter(([, reaches]) => !reaches).map(([hostId]) => hostId));
 }
 
-function isolatedHosts(attempts: readonly Attempt[]): ReadonlyMap<HostId, string> {
+function isolatedHosts(attempts: readonly PeerConnectionAttempt[]): ReadonlyMap<HostId, string> {
   const reasons = new Map<HostId, string>();
   if (!attempts.some((attempt) => attempt.failed)) return reasons;
-  const byHost = new Map<HostId, Attempt[]>();
+  const byHost = new Map<HostId, PeerConnectionAttempt[]>();
   for (const attempt of attempts) {
     for (const end of [attempt.from, attempt.to]) {
       const own = byHost.get(end);
@@ -89,7 +89,7 @@ function isolatedHosts(attempts: readonly Attempt[]): ReadonlyMap<HostId, string
 }
 
 /** Counts the connection attempts from and to this host, except failed ones whose other end is in `without`. */
-function tallyOf(hostId: HostId, own: readonly Attempt[], without: ReadonlySet<HostId>): Tally {
+function tallyOf(hostId: HostId, own: readonly PeerConnectionAttempt[], without: ReadonlySet<HostId>): Tally {
   const counts = { calls: 0, failedCalls: 0, called: 0, failedCalled: 0 };
   for (const { from, to, failed } of own) {
     if (failed && without.has(from === hostId ? to : from)) continue;
@@ -112,12 +112,12 @@ function failuresOf({ failedCalls, failedCalled }: Tally): number {
   return failedCalls + failedCalled;
 }
 
-function reasonOf(hostId: HostId, own: readonly Attempt[], tally: Tally): string {
+function reasonOf(hostId: HostId, own: readonly PeerConnectionAttempt[], tally: Tally): string {
   const { why = "", from } = own.find((attempt) => attempt.failed && attempt.why !== "") ?? {};
   const { called, failedCalled, calls, failedCalls } = tally;
   const sides = [
-    failedCalled === 0 ? "" : `${failedCalled} of ${counted(called, "host cannot", "hosts cannot")} reach it`,
-    failedCalls === 0 ? "" : `it cannot reach ${failedCalls} of ${counted(calls, "host")}`,
+    failedCalled === 0 ? "" : `${failedCalled} of ${pluralize(called, "host cannot", "hosts cannot")} reach it`,
+    failedCalls === 0 ? "" : `it cannot reach ${failedCalls} of ${pluralize(calls, "host")}`,
   ];
   const said = why === "" ? "" : ` (${from === hostId ? "it" : `host ${from}`} says: ${why})`;
   return `${sides.filter((side) => side !== "").join(", ")}${said}`;

@@ -36,7 +36,7 @@ function sampleOf(load: HostLoad): Sample {
  * because a host may measure a latency although its reported rate is 0: the rate is rounded, and counts only the shards
  * that the host leads.
  */
-export function writeWeight(writesPerSecond: number): number {
+export function writeLatencyWeight(writesPerSecond: number): number {
   return Math.max(writesPerSecond, 0.01);
 }
 
@@ -86,7 +86,7 @@ export class LoadHistory {
     rings.lastStep = step;
     const sample = sampleOf(load);
     for (const field of FIELDS) {
-      rings[field].add(sample[field], step, field === "writeMs" ? writeWeight(sample.writesPerSecond) : 1);
+      rings[field].add(sample[field], step, field === "writeMs" ? writeLatencyWeight(sample.writesPerSecond) : 1);
     }
   }
 

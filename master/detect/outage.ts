@@ -31,7 +31,7 @@ const OBSERVE_PART_OF_MANY = 1 / 3;
 const BACK_PART = 0.9;
 
 /** True if `silent` is so large a part of the machines that they probably share a cause. */
-export function isLargePart({ hosts, silent }: OutageCounts): boolean {
+export function isLargeOutageShare({ hosts, silent }: OutageCounts): boolean {
   return (
     silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY))
   );
@@ -42,7 +42,7 @@ export class OutageGuard {
   /** Number of hosts when the outage began; undefined = no outage. */
   #hostsBefore: number | undefined;
   #backSinceMs: number | undefined;
-  /** The last time at which so many hosts were silent that `isLargePart` was true. */
+  /** The last time at which so many hosts were silent that `isLargeOutageShare` was true. */
   #largeAtMs = 0;
 
   constructor(timing: DetectTiming) {
@@ -56,7 +56,7 @@ export class OutageGuard {
    */
   update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
     const { hosts, silent } = counts;
-    const observe = isLargePart(counts);
+    const observe = isLargeOutageShare(counts);
     if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
       // The total may shrink during the outage, as hosts stop being expected, and new hosts may replace silent ones.

@@ -1,7 +1,7 @@
 /** Tests that deltas and full reports give the same image, whichever messages are lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DeltaMaker } from "../../nodehost/agent/report-delta.js";
+import { ReportDeltaBuilder } from "../../nodehost/agent/report-delta.js";
 import type { ClusterInfo, LogInfo } from "../../shared/types/control.js";
 import { bucketOf } from "../../shared/types/report-sums.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
@@ -62,7 +62,7 @@ function seen(reports: ReportStore): unknown {
 test("a store that has filled the gaps of lost deltas equals one built from full reports", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 8 }), (steps) => {
-      const maker = new DeltaMaker(INTERVAL_MS);
+      const maker = new ReportDeltaBuilder(INTERVAL_MS);
       const [byDeltas, byReports] = [new ReportStore(INTERVAL_MS), new ReportStore(INTERVAL_MS)];
       let sequence = 0;
       for (const [n, { rows, logInfo, isLost }] of steps.entries()) {
@@ -95,7 +95,7 @@ test("a store that has filled the gaps of lost deltas equals one built from full
 
 test("a delta is accepted only after a full report of the same start", () => {
   const reports = new ReportStore(INTERVAL_MS);
-  const maker = new DeltaMaker(INTERVAL_MS);
+  const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const first = info(HOST, 1, { clusterInfo: [replica(1, 1)] });
   maker.whole(first);
   const later = info(HOST, 2, { clusterInfo: [replica(1, 1)] });
@@ -109,7 +109,7 @@ test("a delta is accepted only after a full report of the same start", () => {
 });
 
 test("steady replicas need no row while they apply entries; a lagging or silent member needs one each time", () => {
-  const maker = new DeltaMaker(INTERVAL_MS);
+  const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const report = (n: number, change: (shardId: number) => Partial<ClusterInfo>) => {
     const clusterInfo = Array.from({ length: 100 }, (_, i) =>
       replica(i + 1, 1, { isLeader: true, applied: 10 * n, commit: 10 * n, ...change(i + 1) }),
@@ -140,7 +140,7 @@ test("steady replicas need no row while they apply entries; a lagging or silent 
 });
 
 test("a changed load is reported once, and does not make the planner check a shard", () => {
-  const maker = new DeltaMaker(INTERVAL_MS);
+  const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const reports = new ReportStore(INTERVAL_MS);
   // Its bucket is not sent completely in the next reports.
   const shardId = Array.from({ length: 99 }, (_, i) => i + 1).find((id) => bucketOf(id) > 10) ?? 0;
@@ -166,7 +166,7 @@ test("a changed load is reported once, and does not make the planner check a sha
 });
 
 test("a change that the checksums do not cover is sent until a master has replied", () => {
-  const maker = new DeltaMaker(INTERVAL_MS);
+  const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const refusal = { accepts: "nothing", cause: "log", peerId: "", takesEntries: true } as const;
   // The buckets take turns, and this shard's does not come up.
   const shardId = [1, 2, 3].find((id) => bucketOf(id) > 8) ?? assert.fail();
@@ -179,7 +179,7 @@ test("a change that the checksums do not cover is sent until a master has replie
 });
 
 test("a member that stays silent is reported less and less often, and its return immediately", () => {
-  const maker = new DeltaMaker(INTERVAL_MS);
+  const maker = new ReportDeltaBuilder(INTERVAL_MS);
   // Reports also repeat the buckets in rotation, and reach the bucket of this shard only later.
   const shardId = [1, 2, 3, 4].find((id) => bucketOf(id) > 8) ?? assert.fail();
   const report = (silentMs: number) => {

@@ -9,7 +9,7 @@ import type { ClusterInfo, HostDelta, NodeHostInfo } from "../../shared/types/co
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { isSameMembership, type Membership } from "../../shared/types/membership.js";
 import { isEquivalentRow } from "../../shared/types/report-rows.js";
-import { bucketOf, logSumOf, ReportSums } from "../../shared/types/report-sums.js";
+import { bucketOf, ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import type { ShardRecord } from "../db/index.js";
 import { LoadHistory } from "./load-history.js";
 import { StoredReplicas } from "./stored.js";
@@ -39,13 +39,13 @@ export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfo
  * The parts of a host's report that do not match the host's checksums after a delta, and must be requested again: some
  * buckets of shards, or everything.
  */
-export interface Mismatch {
+export interface ReportChecksumMismatch {
   readonly buckets: readonly number[];
   readonly all: boolean;
 }
 
 /** The highest fencing token, a master's (lineage, term), that a host has seen in a request and obeyed. */
-export type ObeyedFence = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
+export type HighestMasterFence = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
 /** The read-only interface of the ReportStore, for the planner. */
 export interface ReportView {
@@ -55,7 +55,7 @@ export interface ReportView {
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
   /** Returns the highest fencing token of each host, including hosts that have only sent deltas and no full report. */
-  obeyedFences(): Iterable<ObeyedFence>;
+  obeyedFences(): Iterable<HighestMasterFence>;
   all(): IterableIterator<HostReport>;
   /** The latest report of a host. */
   of(hostId: HostId): HostReport | undefined;
@@ -107,7 +107,7 @@ export class ReportStore implements ReportView {
   leaderChanges = 0;
   readonly #hosts = new Map<HostId, HostEntry>();
   /** Hosts that have not sent a full report. */
-  readonly #deltaOnlyHosts = new Map<HostId, ObeyedFence>();
+  readonly #deltaOnlyHosts = new Map<HostId, HighestMasterFence>();
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /**
    * Shards of which some host has ever had more than one replica. They are rare. For these shards, `countOf` cannot
@@ -198,7 +198,7 @@ export class ReportStore implements ReportView {
     }
     for (const was of before?.byShard.values() ?? []) if (!byShard.has(was.shardId)) this.#noteGone(info.hostId, was);
     const stored = this.#stored(info, before);
-    const logSum = info.logInfoIncluded ? logSumOf(info.logInfo) : (before?.logSum ?? 0);
+    const logSum = info.logInfoIncluded ? storedReplicasChecksum(info.logInfo) : (before?.logSum ?? 0);
     const { clusterInfo: _rows, logInfo: _log, logInfoIncluded: _included, ...own } = info;
     const entry: HostEntry = { info: own, byShard, doubles, sums, logSum, stored };
     this.#hosts.set(info.hostId, entry);
@@ -235,7 +235,7 @@ export class ReportStore implements ReportView {
    * Applies an accepted delta from a host for which `takesDelta` is true. If the checksums show that earlier messages
    * were missed, returns the parts that must be requested again. Otherwise returns undefined.
    */
-  onDelta(delta: HostDelta): Mismatch | undefined {
+  onDelta(delta: HostDelta): ReportChecksumMismatch | undefined {
     const { info } = delta;
     const entry = this.#hosts.get(info.hostId);
     if (entry === undefined) return { buckets: [], all: true };
@@ -273,7 +273,7 @@ export class ReportStore implements ReportView {
     const { clusterInfo: _rows, logInfo, logInfoIncluded, ...own } = info;
     if (logInfoIncluded) {
       // This is rare: the list of stored replicas changes only when replicas are created or removed.
-      const next = { ...entry, info: own, stored: this.#stored(info, entry), logSum: logSumOf(logInfo) };
+      const next = { ...entry, info: own, stored: this.#stored(info, entry), logSum: storedReplicasChecksum(logInfo) };
       this.#hosts.set(info.hostId, next);
       for (const shardIds of [touched, shardsOf(next), shardsOf(entry)]) this.#index(info.hostId, next, shardIds);
       return mismatch(next, delta);
@@ -318,7 +318,7 @@ export class ReportStore implements ReportView {
     }
   }
 
-  *obeyedFences(): Generator<ObeyedFence> {
+  *obeyedFences(): Generator<HighestMasterFence> {
     for (const { info } of this.#hosts.values()) yield info;
     yield* this.#deltaOnlyHosts.values();
   }
@@ -422,7 +422,7 @@ function isSameStart(info: HostReport, was: HostReport): boolean {
   );
 }
 
-function mismatch({ sums, logSum }: HostEntry, delta: HostDelta): Mismatch | undefined {
+function mismatch({ sums, logSum }: HostEntry, delta: HostDelta): ReportChecksumMismatch | undefined {
   const all = logSum !== delta.logSum;
   const buckets = all ? [] : sums.differing(delta.sums);
   return all || buckets.length > 0 ? { buckets, all } : undefined;

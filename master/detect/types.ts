@@ -117,7 +117,7 @@ export interface HostView {
  * - braked: it runs only a few repairs at a time, because many hosts are silent.
  * - normal: it is not restricted.
  */
-export type Mode = "standby" | "warming" | "normal" | "braked" | "observer";
+export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observer";
 
 /** Why the masters stop or limit their changes. The planner shows these among its waits (master/plan/waits.ts). */
 export type ModeReason =
@@ -134,7 +134,7 @@ export type ModeReason =
 export interface DetectorView {
   /** Current time on the effective clock; the planner's `nowMs`. */
   readonly effectiveMs: number;
-  readonly mode: Mode;
+  readonly mode: DetectorMode;
   /** Why the mode is not "normal", and which failed zones the masters are waiting for. */
   readonly reasons: readonly ModeReason[];
   /** This master leads, and its connection to the bus works. */

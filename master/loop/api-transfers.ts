@@ -20,7 +20,7 @@ export interface LeaderTransfer {
 /** Asks a host to transfer leaderships. Must settle within `ASK_MS`. Rejects if a transfer has failed. */
 export type TransferLeaders = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
 
-export class ApiTransfers {
+export class ApiLeaderTransfers {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #transfer: TransferLeaders;
   readonly #askedMs = new Map<HostId, number>();

@@ -13,7 +13,7 @@ import type { BackupOptions } from "../backup/index.js";
 import { type BackupScheduleRecord, supports } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import { nextTime } from "./cron.js";
+import { nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 /**
@@ -55,7 +55,7 @@ export class BackupSchedule {
    */
   get dueAtMs(): number {
     const afterMs = this.#record().doneUntilMs;
-    if (afterMs !== this.#next.afterMs) this.#next = { afterMs, atMs: nextTime(this.expression, afterMs) };
+    if (afterMs !== this.#next.afterMs) this.#next = { afterMs, atMs: nextCronTime(this.expression, afterMs) };
     return this.#next.atMs;
   }
 
@@ -114,7 +114,7 @@ export class BackupSchedule {
     if (nowMs < dueAtMs || backups.isBusy) return;
     // A previous leader completed the due backup, but did not record that in the schedule.
     if (isBegun && (backups.history.lastComplete?.startedAtMs ?? 0) >= dueAtMs) return await this.#finish(nowMs);
-    const isMissed = nextTime(this.expression, Math.max(doneUntilMs, this.#followedAtMs)) > nowMs;
+    const isMissed = nextCronTime(this.expression, Math.max(doneUntilMs, this.#followedAtMs)) > nowMs;
     if (isMissed && !this.#canMakeUp(view, nowMs)) return;
     await this.#save(isBegun ? { doneUntilMs: nowMs, isBegun: false } : { doneUntilMs, isBegun: true });
     if (isMissed) this.#env.logger.info({ dueAtMs }, "a scheduled backup was missed, and is made now");
@@ -122,7 +122,7 @@ export class BackupSchedule {
     if (backups.isBusy) return await this.#save({ doneUntilMs, isBegun });
     await this.#backUp();
     const endMs = this.#nowMs();
-    if (nextTime(this.expression, nowMs) <= endMs) {
+    if (nextCronTime(this.expression, nowMs) <= endMs) {
       this.#env.logger.warn({ tookMs: endMs - nowMs }, "a scheduled backup is skipped, because the last one still ran");
     }
     // If this master has lost the leadership, the backup may have failed for that reason, so the next leader decides.

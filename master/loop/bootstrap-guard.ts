@@ -21,7 +21,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { decodeDiscoverReply, encodeDiscoverRequest } from "../../shared/wire/index.js";
 import type { MasterView } from "../db/index.js";
 import type { ReportView } from "../detect/index.js";
-import type { Move } from "../members/index.js";
+import type { MasterAddressMove } from "../members/index.js";
 
 export interface BootstrapGuardOptions {
   readonly env: Env;
@@ -31,7 +31,7 @@ export interface BootstrapGuardOptions {
   /** How long the first leader listens for signs of other masters. Every host reports within this time. */
   readonly listenMs: number;
   /** Set if the only master has moved to another address; see `MasterOptions.move`. */
-  readonly move?: Move | undefined;
+  readonly move?: MasterAddressMove | undefined;
 }
 
 interface Fence {

@@ -3,23 +3,23 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import cron from "node-cron";
 import { isOpError } from "../../shared/errors.js";
-import { checkExpression, expressionsOf, nextTime } from "./cron.js";
+import { checkCronExpression, nextCronTime, splitCronExpression } from "./cron.js";
 
 /** The next times in this zone, written in UTC. */
 function times(zone: string, expression: string, after: string, count: number): string[] {
   process.env["TZ"] = zone;
   let ms = Date.parse(`${after}Z`);
   return Array.from({ length: count }, () => {
-    ms = nextTime(expression, ms);
+    ms = nextCronTime(expression, ms);
     return new Date(ms).toISOString().replace(/(:00)?\.000Z$/, "");
   });
 }
 
 test("cron expressions are checked before a master opens anything", () => {
-  for (const good of ["0 3 * * *", "*/5 * * * * *", "0 22 * * Mon-Fri"]) checkExpression("backupSchedule", good);
+  for (const good of ["0 3 * * *", "*/5 * * * * *", "0 22 * * Mon-Fri"]) checkCronExpression("backupSchedule", good);
   for (const bad of ["", "3am", "61 * * * *", "* * *"]) {
     assert.throws(
-      () => checkExpression("backupSchedule", bad),
+      () => checkCronExpression("backupSchedule", bad),
       (e) => isOpError(e) && e.code === "DL_ERR_INVALID_CONFIG" && /backupSchedule is /.test(e.message),
       bad,
     );
@@ -27,10 +27,10 @@ test("cron expressions are checked before a master opens anything", () => {
 });
 
 test("a day of the month and a day of the week: either matches, as in cron(5)", () => {
-  assert.deepEqual(expressionsOf("0 3 1,15 * 5"), ["0 3 1,15 * *", "0 3 * * 5"]);
-  assert.deepEqual(expressionsOf("30 0 3 13 6 Fri"), ["30 0 3 13 6 *", "30 0 3 * 6 Fri"]);
+  assert.deepEqual(splitCronExpression("0 3 1,15 * 5"), ["0 3 1,15 * *", "0 3 * * 5"]);
+  assert.deepEqual(splitCronExpression("30 0 3 13 6 Fri"), ["30 0 3 13 6 *", "30 0 3 * 6 Fri"]);
   for (const one of ["0 3 * * 5", "0 3 1 * *", "0 3 */2 * 5", "0 3 ? * 5", "@daily"]) {
-    assert.deepEqual(expressionsOf(one), [one]);
+    assert.deepEqual(splitCronExpression(one), [one]);
   }
   assert.deepEqual(times("UTC", "0 3 15 * 5", "2026-06-10T00:00", 2), ["2026-06-12T03:00", "2026-06-15T03:00"]);
 });
@@ -44,7 +44,7 @@ test("away from a change of the clock, the times are those of node-cron", (t) =>
     const task = cron.createTask(expression, () => {});
     let ms = now;
     for (const expected of task.getNextRuns(5)) {
-      ms = nextTime(expression, ms);
+      ms = nextCronTime(expression, ms);
       assert.equal(ms, expected.getTime(), expression);
     }
     void task.destroy();

@@ -19,7 +19,7 @@ const DAY_MS = 24 * HOUR_MS;
 const SEARCH_MS = 41 * 366 * DAY_MS;
 
 /** Throws DL_ERR_INVALID_CONFIG if the setting `name` is not a valid cron expression. */
-export function checkExpression(name: string, expression: string): void {
+export function checkCronExpression(name: string, expression: string): void {
   if (cron.validate(expression)) return;
   const what = `${name} is ${JSON.stringify(expression)}, expected a cron expression such as "0 3 * * *"`;
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
@@ -29,7 +29,7 @@ export function checkExpression(name: string, expression: string): void {
  * In cron(5), if both day of month and day of week are given, one match is enough. node-cron requires both, so such an
  * expression is split into two.
  */
-export function expressionsOf(expression: string): readonly string[] {
+export function splitCronExpression(expression: string): readonly string[] {
   const fields = expression.trim().split(/\s+/);
   const dayOfMonth = fields.length - 3;
   const dayOfWeek = fields.length - 1;
@@ -43,8 +43,8 @@ export function expressionsOf(expression: string): readonly string[] {
  * Returns the first matching time after `afterMs`, in milliseconds since 1970; infinite if the expression never
  * matches.
  */
-export function nextTime(expression: string, afterMs: number): number {
-  return Math.min(...expressionsOf(expression).map((one) => nextOf(one, afterMs)));
+export function nextCronTime(expression: string, afterMs: number): number {
+  return Math.min(...splitCronExpression(expression).map((one) => nextOf(one, afterMs)));
 }
 
 /** Returns the local time as a timestamp: the instant at which a UTC clock shows what the local clock shows at `ms`. */

@@ -9,15 +9,15 @@ import { errorText } from "../../shared/errors.js";
 import type { DetectTiming, FailureDetector } from "../detect/index.js";
 import { type Store, transferToNextMaster } from "../members/index.js";
 
-export interface CutOffMasterOptions {
+export interface CutOffLeaderHandoverOptions {
   readonly env: Pick<Env, "now" | "logger">;
   readonly store: Store;
   readonly detector: Pick<FailureDetector, "hears">;
   readonly timing: DetectTiming;
 }
 
-export class CutOffMaster {
-  readonly #options: CutOffMasterOptions;
+export class CutOffLeaderHandover {
+  readonly #options: CutOffLeaderHandoverOptions;
   #deafAtMs = Number.NEGATIVE_INFINITY;
   /**
    * The last time at which this master was not the leader, or had been receiving reports for long enough to detect a
@@ -25,7 +25,7 @@ export class CutOffMaster {
    */
   #usefulAtMs: number;
 
-  constructor(options: CutOffMasterOptions) {
+  constructor(options: CutOffLeaderHandoverOptions) {
     this.#options = options;
     this.#usefulAtMs = options.env.now();
   }

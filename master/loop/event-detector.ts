@@ -4,7 +4,7 @@
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command, Severity } from "../db/index.js";
-import { announcedSilences, eventKindOf, HOST_STATES, type HostState, type Mode } from "../detect/index.js";
+import { announcedSilences, type DetectorMode, eventKindOf, HOST_STATES, type HostState } from "../detect/index.js";
 import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
 
@@ -27,7 +27,7 @@ export class EventDetector {
    * replica.
    */
   #troubled = new Set<string>();
-  #mode: Mode | undefined;
+  #mode: DetectorMode | undefined;
   #isFailingAlike = false;
 
   /** Must be called when this master loses the leadership, so that a later term reports only its own changes. */

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { DISCOVER_SUBJECT, deltaSubject, reportSubject } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { Slicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
-import { logSumOf, ReportSums } from "../../shared/types/report-sums.js";
+import { ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import {
   decodeDiscoverReply,
   decodeReportReply,
@@ -41,7 +41,7 @@ async function rig() {
     snapshotRate: () => 0,
     featureLevel: () => 1,
     env,
-    slicer: new Slicer(env, 500),
+    slicer: new TimeSlicer(env, 500),
     bus,
     deploymentId: DEPLOYMENT,
     detector,
@@ -77,7 +77,7 @@ async function rig() {
 }
 
 function deltaOf(report: NodeHostInfo, sums: readonly number[] = new ReportSums().toArray()): HostDelta {
-  return { info: report, gone: [], buckets: [], sums, logSum: logSumOf([]) };
+  return { info: report, gone: [], buckets: [], sums, logSum: storedReplicasChecksum([]) };
 }
 
 const PULLED = { pullAll: true, pullBuckets: [] };

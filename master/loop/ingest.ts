@@ -14,8 +14,8 @@ import {
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { Sliced } from "../../shared/scheduling/sliced.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import { FEATURE_LEVEL, HOSTS_LEVEL_MIN } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -29,12 +29,18 @@ import {
   encodeReportReply,
   readNodeHostInfo,
 } from "../../shared/wire/index.js";
-import type { DeploymentClock, FailureDetector, Mismatch, ReportStore, ReportVerdict } from "../detect/index.js";
+import type {
+  DeploymentClock,
+  FailureDetector,
+  ReportChecksumMismatch,
+  ReportStore,
+  ReportVerdict,
+} from "../detect/index.js";
 import type { Dispatcher } from "./request-dispatch.js";
 
 export interface IngestOptions {
   readonly env: Env;
-  readonly slicer: Pick<Slicer, "run">;
+  readonly slicer: Pick<TimeSlicer, "run">;
   readonly bus: Bus;
   readonly deploymentId: number;
   readonly detector: FailureDetector;
@@ -68,7 +74,7 @@ const PULL_LEASE_MS = 2_000;
 
 interface Heard {
   readonly verdict: ReportVerdict | undefined;
-  readonly pull: Mismatch | undefined;
+  readonly pull: ReportChecksumMismatch | undefined;
 }
 
 export class Ingest {
@@ -83,7 +89,7 @@ export class Ingest {
    * Queue of the reports and deltas that are not processed yet. A host's messages must be processed in the order of
    * arrival, whatever their size.
    */
-  readonly #waiting: Sliced<void>[] = [];
+  readonly #waiting: SteppedComputation<void>[] = [];
   /** True if the last report was dropped because too many are waiting. */
   #isBehind = false;
   /** Time of the last delta that a host of an older version sent before its first full report. */
@@ -119,14 +125,17 @@ export class Ingest {
         drop(message, error);
       }
     };
-    function* steps(handle: (message: BusMessage) => Sliced<void>, message: BusMessage): Sliced<void> {
+    function* steps(
+      handle: (message: BusMessage) => SteppedComputation<void>,
+      message: BusMessage,
+    ): SteppedComputation<void> {
       try {
         yield* handle(message);
       } catch (error) {
         drop(message, error);
       }
     }
-    const inTurn = (handle: (message: BusMessage) => Sliced<void>) => (message: BusMessage) => {
+    const inTurn = (handle: (message: BusMessage) => SteppedComputation<void>) => (message: BusMessage) => {
       const isTaken = this.#waiting.length < LIMITS.reportsWaitingMax;
       if (isTaken && this.#waiting.push(steps(handle, message)) === 1) void slicer.run(this.#readAll(), "urgent");
       if (!isTaken && !this.#isBehind)
@@ -166,7 +175,7 @@ export class Ingest {
    * Processes the queued reports. Yields even before the first step, because hundreds of reports may arrive in one
    * iteration of the event loop.
    */
-  *#readAll(): Sliced<void> {
+  *#readAll(): SteppedComputation<void> {
     while (this.#waiting.length > 0) {
       yield;
       if (this.#waiting[0]?.next().done === true) this.#waiting.shift();
@@ -177,7 +186,7 @@ export class Ingest {
    * Processes a full report. It is decoded in several steps but applied in a single step, so that no partial report is
    * visible.
    */
-  *#report(message: BusMessage): Sliced<void> {
+  *#report(message: BusMessage): SteppedComputation<void> {
     const { env, detector, reports, deploymentId } = this.#options;
     const info = yield* readNodeHostInfo(message.payload);
     if (info.deploymentId !== deploymentId) return;
@@ -201,7 +210,7 @@ export class Ingest {
    * report of the host. Otherwise the replicas that the delta omits would look lost.
    */
   // biome-ignore lint/correctness/useYield: one step
-  *#delta(message: BusMessage): Sliced<void> {
+  *#delta(message: BusMessage): SteppedComputation<void> {
     const { env, detector, reports, deploymentId } = this.#options;
     const delta = decodeHostDelta(message.payload);
     const { info } = delta;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, pause, silentLogger } from "../../shared/env/env.js";
-import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
+import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { Priority } from "../../shared/scheduling/slicer.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { CONFIG, DEPLOYMENT } from "../../test/sim/planner/planner-data-plane.js";
@@ -38,8 +38,8 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
     return { ...db, shards: Object.create(db.shards, { size: { value: 300_000 } }) };
   };
   const plans: { readonly beginMs: number; readonly endMs: number }[] = [];
-  const run = async <T>(work: Sliced<T>, priority: Priority): Promise<T> => {
-    const result = atOnce(work);
+  const run = async <T>(work: SteppedComputation<T>, priority: Priority): Promise<T> => {
+    const result = runAllSteps(work);
     for (let slice = 0; priority === "urgent" && slice < SLICES; slice++) {
       // Early in the plan, so that shard 0 confirms the leadership again long before the plan ends.
       if (state.stalls && slice === 0) state.gaps += 1;

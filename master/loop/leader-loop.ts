@@ -7,7 +7,7 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
@@ -15,30 +15,30 @@ import { type FailureDetector, type ReportStore, registeredHosts } from "../dete
 import type { Store } from "../members/index.js";
 import {
   DirtyShards,
-  levelOfHosts,
+  maxFeatureLevelOfHosts,
   NO_MEMORY,
   type Plan,
   type PlanConfig,
   type PlanMemory,
   type PlannedAction,
-  type PlannerAnswer,
+  type PlannerModuleResult,
   type PlanView,
-  planHosts,
-  planSliced,
-  SpreadWatch,
+  planHostRecordUpdates,
+  planIncrementally,
+  VoterSpreadTracker,
 } from "../plan/index.js";
 import type { BootstrapGuard } from "./bootstrap-guard.js";
 import { EventDetector } from "./event-detector.js";
 import { EventLog } from "./event-log.js";
 import { LeaderEvents } from "./leader-events.js";
 import { type Fence, LeadershipProof } from "./leadership-proof.js";
-import { ReportIntake } from "./report-intake.js";
+import { InitialReportPhase } from "./report-intake.js";
 import type { Dispatcher } from "./request-dispatch.js";
 import { RequestedLeaders } from "./requested-leaders.js";
 
 export interface LoopOptions {
   readonly env: Env;
-  readonly slicer: Pick<Slicer, "run">;
+  readonly slicer: Pick<TimeSlicer, "run">;
   readonly store: Pick<Store, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
   readonly detector: Pick<
     FailureDetector,
@@ -109,12 +109,12 @@ export class LeaderLoop {
   readonly #leaderEvents = new LeaderEvents();
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
-  #spread = new SpreadWatch();
+  #spread = new VoterSpreadTracker();
   #spreading: Promise<void> | undefined;
-  readonly #intake = new ReportIntake();
+  readonly #intake = new InitialReportPhase();
   readonly #requestedLeaders: RequestedLeaders;
   readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
-  #planner: PlannerAnswer | undefined;
+  #planner: PlannerModuleResult | undefined;
   #planMs = 0;
   #isAdvancing = false;
   /**
@@ -171,7 +171,7 @@ export class LeaderLoop {
   }
 
   /** Passes the answer of the operator's planner module to all later cycles, until this leadership ends. */
-  setPlannerAnswer(answer: PlannerAnswer): void {
+  setPlannerAnswer(answer: PlannerModuleResult): void {
     this.#planner = answer;
   }
 
@@ -250,7 +250,7 @@ export class LeaderLoop {
     this.#log.write(view.db, env.now());
     await this.#raiseFeatureLevel(view);
     if (this.#intake.update(view, this.#options.reports.counts, this.#plan !== undefined)) {
-      await this.#record(planHosts(view), []);
+      await this.#record(planHostRecordUpdates(view), []);
       this.#options.onCycle();
       return;
     }
@@ -328,7 +328,7 @@ export class LeaderLoop {
     this.#plan = undefined;
     this.#memory = NO_MEMORY;
     this.#dirtyShards.clear();
-    this.#spread = new SpreadWatch();
+    this.#spread = new VoterSpreadTracker();
     this.#intake.clear();
     this.#requestedLeaders.clear();
     this.#givenUp.clear();
@@ -381,7 +381,7 @@ export class LeaderLoop {
     if (observeOnly !== "" || db.scheduler.paused || db.featureLevel >= FEATURE_LEVEL) return;
     const { raiseFeatureLevel, env } = this.#options;
     try {
-      await raiseFeatureLevel(levelOfHosts(view));
+      await raiseFeatureLevel(maxFeatureLevelOfHosts(view));
     } catch (error) {
       env.logger.debug({ error: errorText(error) }, "the feature level is not raised yet");
     }
@@ -412,7 +412,7 @@ export class LeaderLoop {
     const seed = env.random.int(0x7fffffff);
     const { waiting } = this.#dirtyShards;
     const plan = await slicer.run(
-      planSliced({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, seed),
+      planIncrementally({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, seed),
       "urgent",
     );
     this.#planMs = env.now() - startMs;

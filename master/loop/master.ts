@@ -10,8 +10,8 @@ import { probesPattern, registrySubject } from "../../shared/bus/subjects.js";
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
-import { counted } from "../../shared/text/count.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
@@ -20,22 +20,23 @@ import {
   BackupOperations,
   type BackupOptions,
   type BackupResult,
-  KeptReplicas,
+  DivergedReplicaBackups,
 } from "../backup/index.js";
 import type { Command, HostRecord } from "../db/index.js";
 import {
-  type ClockStep,
+  CLOCK_JUMP_WAIT_MS,
+  type ClockJumpEvent,
   CurrentReports,
   DeploymentClock,
   type DetectTiming,
   FailureDetector,
   ReportStore,
-  STEP_WAIT_MS,
   timingProblems,
 } from "../detect/index.js";
-import type { KnownMasters, MasterMember, Move } from "../members/index.js";
+import type { KnownMasters, MasterAddressMove, MasterMember } from "../members/index.js";
 import {
-  EmptyMasters,
+  EmptyMasterReplacer,
+  HostVersionLogger,
   MasterCertificates,
   MasterPeers,
   type MasterState,
@@ -43,19 +44,18 @@ import {
   raiseFeatureLevel,
   SpareMasters,
   Store,
-  VersionLog,
 } from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import { ApiTransfers, type TransferLeaders, transferOverApi } from "./api-transfers.js";
+import { ApiLeaderTransfers, type TransferLeaders, transferOverApi } from "./api-transfers.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
-import { CutOffMaster } from "./cut-off-master.js";
+import { CutOffLeaderHandover } from "./cut-off-master.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
-import { hostStates, Scrubber, type StateSource } from "./scrub.js";
-import { SelfWatch } from "./self-watch.js";
-import { type AskHost, askOverApi, SilentHosts } from "./silent-hosts.js";
+import { grpcStateSource, Scrubber, type StateSource } from "./scrub.js";
+import { MasterSelfMonitor } from "./self-watch.js";
+import { type ProbeSilentHost, probeHostOverApi, SilentHostProber } from "./silent-hosts.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
 export interface MasterOptions {
@@ -94,7 +94,7 @@ export interface MasterOptions {
    * Set if this master has moved to another address. The caller confirms the move with `confirmMove`, so no operator
    * has to review it.
    */
-  readonly move?: Move | undefined;
+  readonly move?: MasterAddressMove | undefined;
   readonly timing: DetectTiming;
   /** The setting `removeDownAfter`. Default: 0, which removes no host. */
   readonly removeDownMs?: number | undefined;
@@ -120,7 +120,7 @@ export interface MasterOptions {
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: StateSource;
   /** For tests: replaces the gRPC calls that probe silent hosts. */
-  readonly askHost?: AskHost;
+  readonly askHost?: ProbeSilentHost;
   /** For tests: replaces the gRPC calls that move leaders off silent hosts. */
   readonly transferLeaders?: TransferLeaders;
   /** For tests: called at the end of each step of the leader loop. */
@@ -141,7 +141,7 @@ export class Master {
    * Runs long computations in short time slices, so that they do not block the event loop. It is shared with the
    * replica of shard 0, whose election timeout bounds the length of a slice.
    */
-  readonly slicer: Slicer;
+  readonly slicer: TimeSlicer;
   readonly detector: FailureDetector;
   readonly reports: ReportStore;
   readonly loop: LeaderLoop;
@@ -149,16 +149,16 @@ export class Master {
   readonly backups: BackupOperations;
   readonly peers: MasterPeers;
   readonly certificates: MasterCertificates;
-  readonly silentHosts: SilentHosts;
+  readonly silentHosts: SilentHostProber;
   readonly spares: SpareMasters;
-  readonly emptyMasters: EmptyMasters;
+  readonly emptyMasters: EmptyMasterReplacer;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
-  readonly #kept: KeptReplicas;
-  readonly #watch: SelfWatch;
-  readonly #apiTransfers: ApiTransfers;
+  readonly #kept: DivergedReplicaBackups;
+  readonly #watch: MasterSelfMonitor;
+  readonly #apiTransfers: ApiLeaderTransfers;
   readonly #ingest: Ingest;
-  readonly #versionLog: VersionLog;
+  readonly #versionLog: HostVersionLogger;
   readonly #startedMs: number;
   #probes: BusSubscription | undefined;
   #faultTimer: TimerHandle | undefined;
@@ -209,7 +209,7 @@ export class Master {
     this.store = store;
     this.slicer = store.host.slicer;
     this.#startedMs = env.now();
-    this.#versionLog = new VersionLog(env.logger);
+    this.#versionLog = new HostVersionLogger(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
     const dispatcher = new Dispatcher(bus, env, deploymentId);
@@ -227,7 +227,7 @@ export class Master {
       wanted: options.wanted ?? options.members.length,
       deadMs: timing.downMs,
     });
-    this.emptyMasters = new EmptyMasters({ env, store, deadMs: timing.downMs });
+    this.emptyMasters = new EmptyMasterReplacer({ env, store, deadMs: timing.downMs });
     const ofMasters = {
       promoteMasters: () => this.emptyMasters.advance().then(() => this.spares.advance()),
       raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
@@ -242,19 +242,17 @@ export class Master {
     this.clock = deploymentClockOf(store, options);
     const view = () => this.loop.view();
     this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
-    const ask = options.askHost ?? askOverApi(access);
+    const ask = options.askHost ?? probeHostOverApi(access);
     const poke = (): void => this.loop.poke();
-    this.silentHosts = new SilentHosts({ env, detector, ask, onChange: poke });
-    this.#apiTransfers = new ApiTransfers(env, options.transferLeaders ?? transferOverApi(access));
+    this.silentHosts = new SilentHostProber({ env, detector, ask, onChange: poke });
+    this.#apiTransfers = new ApiLeaderTransfers(env, options.transferLeaders ?? transferOverApi(access));
     const { dataDir, raftAddress } = options;
-    this.#kept = new KeptReplicas({ env, store, access, view, dataDir, raftAddress, files: createRealFiles() });
+    const files = createRealFiles();
+    this.#kept = new DivergedReplicaBackups({ env, store, access, view, dataDir, raftAddress, files });
     const commit = (command: Command): Promise<number> =>
       command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
-    this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? hostStates(access) });
-    const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
-    const { loopLagMs } = timing;
-    const masterId = `${replicaId}-${env.random.hex(4)}`;
-    this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown: poke });
+    this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? grpcStateSource(access) });
+    this.#watch = selfMonitorOf(this.options, detector, replicaId, poke);
     this.#ingest = new Ingest({
       ...parts,
       clock: this.clock,
@@ -345,7 +343,7 @@ export class Master {
     this.#ingest.start();
     this.loop.start();
     const { env, timing } = this.options;
-    const cutOffMaster = new CutOffMaster({ env, store: this.store, detector: this.detector, timing });
+    const cutOffMaster = new CutOffLeaderHandover({ env, store: this.store, detector: this.detector, timing });
     this.#faultTimer = env.timers.every(FAULT_INTERVAL_MS, () => {
       cutOffMaster.poll();
       this.#lookForFault();
@@ -407,12 +405,24 @@ function deploymentClockOf(store: Store, { env, isAlone }: MasterOptions): Deplo
   return new DeploymentClock({ members, isAlone, onStep: (step) => reportClockStep(store, env, step) });
 }
 
+function selfMonitorOf(
+  { env, bus, deploymentId, timing }: MasterOptions,
+  detector: FailureDetector,
+  replicaId: number,
+  onDown: () => void,
+): MasterSelfMonitor {
+  const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
+  const { loopLagMs } = timing;
+  const masterId = `${replicaId}-${env.random.hex(4)}`;
+  return new MasterSelfMonitor({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
+}
+
 /** Tells the operator, in the log and as an event, what the masters do about a step of the hosts' clocks. */
-function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs }: ClockStep): void {
+function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs }: ClockJumpEvent): void {
   const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;
-  const minutes = STEP_WAIT_MS / 60_000;
+  const minutes = CLOCK_JUMP_WAIT_MS / 60_000;
   const text = {
-    held: `the clocks of the hosts stepped ${step}; objects follow in ${counted(minutes, "minute")} unless they return`,
+    held: `the clocks of the hosts stepped ${step}; objects follow in ${pluralize(minutes, "minute")} unless they return`,
     followed: `the time of objects followed the clocks of the hosts ${step}`,
     returned: `the clocks of the hosts returned from their step of ${step}`,
   }[kind];

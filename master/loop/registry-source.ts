@@ -10,12 +10,12 @@ import type { Role } from "../../shared/types/membership.js";
 import {
   boundsOfSplit,
   defaultKeyspaceOf,
+  findRetiringSplit,
   type HostRecord,
   isRestoring,
   type KeyspaceRecord,
   type MasterView,
   openSplits,
-  retirementOf,
   type ShardRecord,
   slotsByShard,
 } from "../db/index.js";
@@ -211,7 +211,7 @@ function shardsOf({ db, current }: RegistrySource, shardIds: Iterable<ShardId>):
     const claim = current.leaderOf(shardId);
     const own = isRestoring(shard) ? undefined : slots.get(shardId);
     const isCopy = own !== undefined && db.keyspaces.get(own.keyspace)?.isCopy === true;
-    const split = retirementOf(db, shardId);
+    const split = findRetiringSplit(db, shardId);
     shards.push({
       shardId,
       name: shard.spec.name,

@@ -2,15 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
-import type { Mode } from "../detect/index.js";
-import { ReportIntake } from "./report-intake.js";
+import type { DetectorMode } from "../detect/index.js";
+import { InitialReportPhase } from "./report-intake.js";
 
 const VIEW = World.ready(3, [{}]).view();
 const { suspectMs } = VIEW.config.timing;
 
 /** Returns a function that asks at this time, with this many of 100 hosts read. */
-function intakeOf(size: number, mode: Mode = "warming", hasPlanned = false) {
-  const intake = new ReportIntake();
+function intakeOf(size: number, mode: DetectorMode = "warming", hasPlanned = false) {
+  const intake = new InitialReportPhase();
   const db = { ...VIEW.db, shards: Object.create(VIEW.db.shards, { size: { value: size } }) };
   return (effectiveMs: number, reported: number): boolean => {
     const view = { ...VIEW, db, detector: { ...VIEW.detector, mode, effectiveMs } };

@@ -17,7 +17,7 @@ export interface ReportCounts {
   readonly deltaOnlyHosts: number;
 }
 
-export class ReportIntake {
+export class InitialReportPhase {
   #reported: number | undefined;
   #grewMs = 0;
   #wasReading = false;

@@ -6,7 +6,7 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { BackupSchedule, type ScheduledBackup } from "./backup-schedule.js";
-import { checkExpression, nextTime } from "./cron.js";
+import { checkCronExpression, nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 export interface ScheduleOptions {
@@ -29,7 +29,7 @@ const LATE_MS_MAX = 3_600_000;
 export function checkSchedules(settings: Readonly<Record<string, unknown>>): void {
   for (const name of ["backupSchedule", "scrubSchedule", "balanceWindow"]) {
     const expression = settings[name];
-    if (typeof expression === "string") checkExpression(name, expression);
+    if (typeof expression === "string") checkCronExpression(name, expression);
   }
 }
 
@@ -67,11 +67,11 @@ export class Schedules {
 
 /** Returns the end of the balance window that contains `nowMs`, or 0 if no window contains it. */
 function endOfWindow(expression: string, lengthMs: number, nowMs: number): number {
-  let startMs = nextTime(expression, nowMs - lengthMs);
+  let startMs = nextCronTime(expression, nowMs - lengthMs);
   if (startMs > nowMs) return 0;
   // Windows may overlap. A binary search finds the latest start without visiting every window.
   for (let stepMs = lengthMs / 2; stepMs >= POLL_MS; stepMs /= 2) {
-    const laterMs = nextTime(expression, startMs + stepMs);
+    const laterMs = nextCronTime(expression, startMs + stepMs);
     if (laterMs <= nowMs) startMs = laterMs;
   }
   return startMs + lengthMs;
@@ -80,15 +80,15 @@ function endOfWindow(expression: string, lengthMs: number, nowMs: number): numbe
 /** Returns a function that runs the task once if any of its scheduled times has passed since the last call. */
 function pollerOf(env: Env, schedule: string, expression: string, task: () => void): () => void {
   let fromMs = env.wallClockMs();
-  let dueAtMs = nextTime(expression, fromMs);
+  let dueAtMs = nextCronTime(expression, fromMs);
   return () => {
     const nowMs = env.wallClockMs();
     const isSetBack = nowMs < fromMs - LATE_MS_MAX;
     if (nowMs < dueAtMs && !isSetBack) return;
-    if (nextTime(expression, Math.max(fromMs, nowMs - LATE_MS_MAX)) <= nowMs) task();
+    if (nextCronTime(expression, Math.max(fromMs, nowMs - LATE_MS_MAX)) <= nowMs) task();
     else if (!isSetBack) env.logger.warn({ schedule, dueAtMs }, "a scheduled time is skipped: it is over an hour ago");
     fromMs = nowMs;
-    dueAtMs = nextTime(expression, nowMs);
+    dueAtMs = nextCronTime(expression, nowMs);
   };
 }
 

@@ -17,11 +17,11 @@ import type { Access, ClientAccess } from "../../shared/access/index.js";
 import { HostClient } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { type Command, type MasterView, retirementOf, type ShardRecord } from "../db/index.js";
+import { type Command, findRetiringSplit, type MasterView, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
-import { judge, type PlanView, type StateAnswer, type Verdict } from "../plan/index.js";
+import { compareStateHashes, type PlanView, type ReplicaStateHash, type StateHashVerdict } from "../plan/index.js";
 
 const CALL_MS = 5_000;
 
@@ -54,7 +54,7 @@ export interface ScrubOptions {
 
 export interface ScrubFinding {
   readonly shardId: ShardId;
-  readonly verdict: Exclude<Verdict["kind"], "equal"> | "damaged";
+  readonly verdict: Exclude<StateHashVerdict["kind"], "equal"> | "damaged";
   readonly text: string;
   /** The log index at which the hashes were compared; 0 if nothing was compared. */
   readonly index: Index;
@@ -106,7 +106,7 @@ const NEVER: ScrubProgress = {
   findings: [],
 };
 
-interface Checked extends Verdict {
+interface Checked extends StateHashVerdict {
   readonly index: Index;
 }
 
@@ -231,7 +231,7 @@ export class Scrubber {
     const answers = await Promise.all(
       dataMembers(shard).map((member) => this.#ask(view, shardId, { ...member, index })),
     );
-    const verdict = judge(answers);
+    const verdict = compareStateHashes(answers);
     // The other replicas may agree, but a shard whose application failed to compute a hash must not be reported as
     // healthy.
     const isHidden = verdict.kind === "equal" && answers.some(({ hasFailed }) => hasFailed === true);
@@ -285,7 +285,7 @@ export class Scrubber {
   async #ask(view: PlanView, shardId: ShardId, member: Member & { readonly index: Index }): Promise<Answer> {
     const { replicaId, hostId, votes, index } = member;
     const { env, source } = this.#options;
-    const none = (why: string): StateAnswer => ({ replicaId, votes, hash: undefined, why });
+    const none = (why: string): ReplicaStateHash => ({ replicaId, votes, hash: undefined, why });
     const apiAddress = apiOf(view, hostId);
     if (apiAddress === undefined) return none(`host ${hostId} cannot be asked`);
     const endMs = env.now() + TIMEOUT_MS;
@@ -330,7 +330,7 @@ export class Scrubber {
     const count = (kind: ScrubFinding["verdict"]): number => findings.filter((f) => f.verdict === kind).length;
     const bad = count("diverged") + count("poisoned") + count("damaged");
     const counts = `${equal} equal, ${bad} not, ${count("unchecked")} unchecked`;
-    const text = `${checked} of ${counted(total, "shard")} compared (${by}): ${counts}`;
+    const text = `${checked} of ${pluralize(total, "shard")} compared (${by}): ${counts}`;
     await this.#tell(bad === 0 ? "info" : "warning", "scrub.ended", 0, text).catch((error: unknown) => {
       this.#options.env.logger.debug({ error: errorText(error) }, "could not record the end of a scrub as an event");
     });
@@ -347,7 +347,7 @@ export class Scrubber {
   }
 }
 
-type Answer = StateAnswer & { readonly hasFailed?: boolean };
+type Answer = ReplicaStateHash & { readonly hasFailed?: boolean };
 
 interface DataAnswer {
   readonly kind: string;
@@ -367,7 +367,8 @@ interface Member {
 function livingShards(db: MasterView): ShardId[] {
   const living: ShardId[] = [];
   for (let shardId = 1; shardId < db.nextShardId; shardId++) {
-    if (db.shards.get(shardId)?.tombstone === false && retirementOf(db, shardId) === undefined) living.push(shardId);
+    if (db.shards.get(shardId)?.tombstone === false && findRetiringSplit(db, shardId) === undefined)
+      living.push(shardId);
   }
   return living;
 }
@@ -385,7 +386,7 @@ function apiOf(view: PlanView, hostId: HostId): string | undefined {
 }
 
 /** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */
-export function hostStates(access: ClientAccess | Access): StateSource {
+export function grpcStateSource(access: ClientAccess | Access): StateSource {
   const call = async <T>(apiAddress: string, ask: (client: HostClient) => Promise<T>): Promise<T> => {
     const client = new HostClient(apiAddress, access);
     try {

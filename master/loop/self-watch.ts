@@ -5,7 +5,7 @@
  * another NATS server.
  */
 import type { Bus } from "../../shared/bus/port.js";
-import { ServerSearch } from "../../shared/bus/server-search.js";
+import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
 import { probeSubject } from "../../shared/bus/subjects.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
@@ -41,7 +41,7 @@ const MOVE_AFTER_PROBES = 3;
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;
 
-export class SelfWatch {
+export class MasterSelfMonitor {
   readonly #options: WatchOptions;
   readonly #release: (() => void)[] = [];
   #timer: TimerHandle | undefined;
@@ -50,15 +50,15 @@ export class SelfWatch {
   #downs = 0;
   /** Probes that were sent since the last one returned. */
   #probesOut = 0;
-  readonly #searches: { readonly self: ServerSearch; readonly hosts: ServerSearch };
+  readonly #searches: { readonly self: NatsServerSwitcher; readonly hosts: NatsServerSwitcher };
 
   constructor(options: WatchOptions) {
     this.#options = options;
     this.#lastTickMs = options.env.now();
     const { bus, env } = options;
     this.#searches = {
-      self: new ServerSearch(bus, env, "this master itself"),
-      hosts: new ServerSearch(bus, env, "the hosts of other machines"),
+      self: new NatsServerSwitcher(bus, env, "this master itself"),
+      hosts: new NatsServerSwitcher(bus, env, "the hosts of other machines"),
     };
   }
 

@@ -20,12 +20,16 @@ import type { PlanView } from "../plan/index.js";
  * Probes `host`, through the host `via` if that is given. Must settle within ASK_MS + RELAY_MS, and when `signal`
  * aborts.
  */
-export type AskHost = (host: HostRecord, via: HostRecord | undefined, signal: AbortSignal) => Promise<HostAnswer>;
+export type ProbeSilentHost = (
+  host: HostRecord,
+  via: HostRecord | undefined,
+  signal: AbortSignal,
+) => Promise<HostAnswer>;
 
-export interface SilentHostsOptions {
+export interface SilentHostProberOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly detector: Pick<FailureDetector, "expectApiProbes" | "onApiProbe">;
-  readonly ask: AskHost;
+  readonly ask: ProbeSilentHost;
   /** Called when a host begins or ceases to answer. */
   readonly onChange: () => void;
 }
@@ -46,8 +50,8 @@ interface PromiseWithEnd {
   readonly end: () => void;
 }
 
-export class SilentHosts {
-  readonly #options: SilentHostsOptions;
+export class SilentHostProber {
+  readonly #options: SilentHostProberOptions;
   /** Probes that are queued because too many are in flight. The first entry is sent next. */
   #waiting = new Map<HostId, Question>();
   readonly #open = new Map<HostId, Question & { readonly abort: AbortController }>();
@@ -55,7 +59,7 @@ export class SilentHosts {
   #rounds = 0;
   #isClosed = false;
 
-  constructor(options: SilentHostsOptions) {
+  constructor(options: SilentHostProberOptions) {
     this.#options = options;
     options.detector.expectApiProbes();
   }
@@ -179,8 +183,8 @@ function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number
   return [...new Set([...apart.slice(0, RELAYS_MAX), ...ranked.slice(0, RELAYS_MAX)])].slice(0, RELAYS_MAX);
 }
 
-/** Returns an `AskHost` that probes over gRPC. The certificates are read at the first probe. */
-export function askOverApi(options: ClientAccess): AskHost {
+/** Returns an `ProbeSilentHost` that probes over gRPC. The certificates are read at the first probe. */
+export function probeHostOverApi(options: ClientAccess): ProbeSilentHost {
   let access: Access | undefined;
   return async ({ hostId, apiAddress }, via, signal) => {
     access ??= new Access(options);

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { fresh } from "../../test/kit/db/db-fixtures.js";
 import { applyCommand, type Command } from "../db/index.js";
-import { confirmMove, type Move } from "./confirm-move.js";
+import { confirmMove, type MasterAddressMove } from "./confirm-move.js";
 
-async function confirmedAfter(confirmed: number, move: Move): Promise<number> {
+async function confirmedAfter(confirmed: number, move: MasterAddressMove): Promise<number> {
   const state = fresh();
   const commit = async (command: Command): Promise<number> => applyCommand(state, command).id;
   // The replica learns of the earlier confirmation only when it catches up.

@@ -12,7 +12,7 @@ import type { Store } from "./store.js";
 const AGAIN_MS = 50;
 
 /** The lineage of shard 0 before and after its only master has moved. */
-export interface Move {
+export interface MasterAddressMove {
   readonly lineageBefore: number;
   readonly lineage: number;
 }
@@ -21,7 +21,7 @@ export interface Move {
 export async function confirmMove(
   store: Pick<Store, "view" | "catchUp" | "commit" | "raftAddress">,
   env: Pick<Env, "timers" | "wallClockMs">,
-  { lineageBefore, lineage }: Move,
+  { lineageBefore, lineage }: MasterAddressMove,
 ): Promise<void> {
   while (store.view().confirmedLineage < lineage) {
     try {

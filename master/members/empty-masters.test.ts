@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import { MasterState } from "../db/index.js";
-import { nextEmptyStep } from "./empty-masters.js";
-import { whyMastersStay } from "./master-members.js";
+import { nextEmptyMasterStep } from "./empty-masters.js";
+import { whyMasterReplacementIsBlocked } from "./master-members.js";
 
 const DEAD_MS = 60_000;
 const RECORD = { raftAddress: "c", oldId: 3, newId: 4, lineage: 0 };
@@ -28,7 +28,7 @@ function stepOf(state: State): string {
   const membership = { ...members, lineage, configChangeIndex: 1, removed: new Set(removed) };
   const progress = [...mapOf(silentMs)].map(([replicaId, ms]) => ({ replicaId, match: 1, silentMs: ms }));
   const info = { isLeader: true, replicaId: 1, lineage, membership, progress } as Partial<ClusterInfo> as ClusterInfo;
-  const step = nextEmptyStep(info, { deadMs: DEAD_MS, waiting, recorded });
+  const step = nextEmptyMasterStep(info, { deadMs: DEAD_MS, waiting, recorded });
   return step === undefined ? "" : `${step.kind} ${Object.values(step.replacement).slice(0, 3).join(" ")}`;
 }
 
@@ -58,7 +58,7 @@ test("a recorded replacement continues under any leader, and ends when somebody 
 test("masters stay as they are while the scheduler is paused or a recovery is unconfirmed", () => {
   const why = (change: Partial<MasterState>, lineage = 0): string => {
     const view = Object.assign(new MasterState(), { deploymentId: 7 }, change).view();
-    return whyMastersStay({ view: () => view, lineage: () => lineage });
+    return whyMasterReplacementIsBlocked({ view: () => view, lineage: () => lineage });
   };
   assert.equal(why({}), "");
   assert.match(why({ scheduler: { paused: true, reason: "", changedAtMs: 0 } }), /paused/);

@@ -13,7 +13,14 @@ import { errorText } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { type MasterReplacement, supports } from "../db/index.js";
-import { addMaster, isJoining, nextMasterId, removeMaster, silentMs, whyMastersStay } from "./master-members.js";
+import {
+  addMaster,
+  isJoining,
+  nextMasterId,
+  removeMaster,
+  silentMs,
+  whyMasterReplacementIsBlocked,
+} from "./master-members.js";
 import type { Store } from "./store.js";
 
 /**
@@ -22,20 +29,20 @@ import type { Store } from "./store.js";
  */
 const WAITING_MS = 10_000;
 
-export interface EmptyOptions {
+export interface EmptyMasterReplacerOptions {
   readonly env: Env;
   readonly store: Store;
   /** Silence after which a master counts as dead. */
   readonly deadMs: number;
 }
 
-export interface EmptyStep {
+export interface EmptyMasterStep {
   /** begin: record the replacement. cancel: delete the record. */
   readonly kind: "begin" | "cancel" | "remove" | "add";
   readonly replacement: MasterReplacement;
 }
 
-interface Rules extends Pick<EmptyOptions, "deadMs"> {
+interface Rules extends Pick<EmptyMasterReplacerOptions, "deadMs"> {
   /** Raft addresses at which a master waits with an empty directory. */
   readonly waiting: readonly string[];
   /** The last replacement that was recorded. */
@@ -43,7 +50,10 @@ interface Rules extends Pick<EmptyOptions, "deadMs"> {
 }
 
 /** Returns the leader's next step in replacing a master without data, or undefined if none is needed or possible. */
-export function nextEmptyStep(info: ClusterInfo, { deadMs, waiting, recorded }: Rules): EmptyStep | undefined {
+export function nextEmptyMasterStep(
+  info: ClusterInfo,
+  { deadMs, waiting, recorded }: Rules,
+): EmptyMasterStep | undefined {
   const { membership, lineage } = info;
   if (!info.isLeader || membership === undefined) return undefined;
   const newId = nextMasterId(membership);
@@ -61,14 +71,14 @@ export function nextEmptyStep(info: ClusterInfo, { deadMs, waiting, recorded }: 
   return { kind: "begin", replacement: { raftAddress, oldId, newId, lineage } };
 }
 
-export class EmptyMasters {
-  readonly #options: EmptyOptions;
+export class EmptyMasterReplacer {
+  readonly #options: EmptyMasterReplacerOptions;
   /** For each voter's address: when a master with an empty directory last asked to be replaced there. */
   readonly #askedMs = new Map<string, TimeMs>();
   /** Why the last step failed; empty if it succeeded. */
   #failure = "";
 
-  constructor(options: EmptyOptions) {
+  constructor(options: EmptyMasterReplacerOptions) {
     this.#options = options;
   }
 
@@ -129,21 +139,21 @@ export class EmptyMasters {
     }
   }
 
-  #nextStep(): EmptyStep | undefined {
+  #nextStep(): EmptyMasterStep | undefined {
     const { store, deadMs } = this.#options;
     const recorded = store.view().masterReplacement;
     const waiting = this.list();
     if (recorded === undefined && waiting.length === 0) return undefined;
-    return nextEmptyStep(store.info(), { deadMs, waiting, recorded });
+    return nextEmptyMasterStep(store.info(), { deadMs, waiting, recorded });
   }
 
   #whyNot(): string {
     const { store } = this.#options;
-    if (supports(store.view(), "setMasterReplacement")) return whyMastersStay(store);
+    if (supports(store.view(), "setMasterReplacement")) return whyMasterReplacementIsBlocked(store);
     return "that needs version 0.4 on all masters and hosts; run drumline master replace";
   }
 
-  async #carryOut({ kind, replacement }: EmptyStep): Promise<void> {
+  async #carryOut({ kind, replacement }: EmptyMasterStep): Promise<void> {
     const { env, store } = this.#options;
     const { raftAddress, oldId } = replacement;
     if (kind === "begin" || kind === "cancel") {

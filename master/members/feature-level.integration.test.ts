@@ -13,7 +13,7 @@ import { SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { MasterState } from "../db/index.js";
 import { deriveTiming } from "../detect/index.js";
 import { Master } from "../loop/master.js";
-import { levelOfAll, raiseFeatureLevel } from "./feature-level.js";
+import { commonFeatureLevel, raiseFeatureLevel } from "./feature-level.js";
 
 type Hello = ReturnType<Parameters<NonNullable<NonNullable<NodeHostOptions["factories"]>["transport"]>>[0]["hello"]>;
 /** Changes the hello message of a process to simulate another version. */
@@ -186,10 +186,10 @@ test("a master with newer peers ends, and names the version to install", async (
 
 test("a level that one master does not support, or cannot confirm, is not raised; the level never falls", async () => {
   const knows = (featureLevel: number, reachable = true) => ({ featureLevel, reachable });
-  assert.equal(levelOfAll([knows(3), knows(2), knows(3)]), 2);
-  assert.equal(levelOfAll([knows(2), knows(2, false)]), 0);
-  assert.equal(levelOfAll([knows(2), knows(0)]), 0, "it has not told");
-  assert.equal(levelOfAll([]), 0);
+  assert.equal(commonFeatureLevel([knows(3), knows(2), knows(3)]), 2);
+  assert.equal(commonFeatureLevel([knows(2), knows(2, false)]), 0);
+  assert.equal(commonFeatureLevel([knows(2), knows(0)]), 0, "it has not told");
+  assert.equal(commonFeatureLevel([]), 0);
   const raised: number[] = [];
   for (const featureLevel of [1, 2, 3]) {
     const store = {

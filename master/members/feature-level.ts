@@ -7,14 +7,14 @@
  */
 import type { Logger } from "../../shared/env/env.js";
 import { HOSTS_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
-import { levelLines, type PlanView } from "../plan/index.js";
+import { featureLevelNoteLines, type PlanView } from "../plan/index.js";
 import type { MasterState } from "./master-members.js";
 import type { Store } from "./store.js";
 
 type Member = Pick<MasterState, "reachable" | "featureLevel">;
 
 /** The highest level that all members support; 0 if one of them is unknown. */
-export function levelOfAll(members: readonly Member[]): number {
+export function commonFeatureLevel(members: readonly Member[]): number {
   const levels = members.map(({ reachable, featureLevel }) => (reachable ? featureLevel : 0));
   return levels.length === 0 ? 0 : Math.min(...levels);
 }
@@ -29,7 +29,7 @@ export async function raiseFeatureLevel(
   hostsLevel: number,
   wallClockMs: number,
 ): Promise<void> {
-  const level = Math.min(levelOfAll(members), hostsLevel);
+  const level = Math.min(commonFeatureLevel(members), hostsLevel);
   if (level <= store.view().featureLevel) return;
   await store.raiseFeatureLevel(level);
   const who = level < HOSTS_LEVEL_MIN ? "masters" : "masters and hosts";
@@ -39,7 +39,7 @@ export async function raiseFeatureLevel(
 }
 
 /** Logs the hosts that keep the feature level from rising or are too old for it, whenever that list changes. */
-export class VersionLog {
+export class HostVersionLogger {
   readonly #logger: Pick<Logger, "warn">;
   #lines: readonly string[] = [];
 
@@ -50,7 +50,7 @@ export class VersionLog {
   write(view: PlanView | undefined): void {
     // A new leader has not heard all hosts yet.
     if (view === undefined || view.detector.mode === "warming") return;
-    const lines = levelLines(view);
+    const lines = featureLevelNoteLines(view);
     for (const text of lines) if (!this.#lines.includes(text)) this.#logger.warn({ text }, "versions of hosts");
     this.#lines = lines;
   }

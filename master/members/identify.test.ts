@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
-import { identify, type KnownMasters } from "./identify.js";
+import { decideMasterStart, type KnownMasters } from "./identify.js";
 
 const AT = ["a:1", "b:1", "c:1"] as const;
 const initial = AT.map((raftAddress, i) => ({ replicaId: i + 1, raftAddress, apiAddress: "" }));
@@ -23,7 +23,7 @@ const place = (raftAddress: string) => ({ raftAddress, dataDir: "data", initial 
 const refused = (code: string, work: () => unknown) => assert.throws(work, (e) => isOpError(e) && e.code === code);
 
 test("an empty directory", () => {
-  const started = (address: string, known?: KnownMasters) => identify(place(address), [], known);
+  const started = (address: string, known?: KnownMasters) => decideMasterStart(place(address), [], known);
   assert.deepEqual(started("b:1"), { replicaId: 2, how: "initial", removed: [] }, "nobody runs");
   assert.deepEqual(started("b:1", { ...first, led: false }), { replicaId: 2, how: "initial", removed: [] });
   assert.deepEqual(started("b:1", first), { replicaId: 2, how: "initial", removed: [] }, "peers know whether it ran");
@@ -37,7 +37,7 @@ test("an empty directory", () => {
 
 test("a directory with data", () => {
   const started = (address: string, present: number[], known?: KnownMasters) =>
-    identify(place(address), present, known);
+    decideMasterStart(place(address), present, known);
   assert.deepEqual(started("b:1", [2]), { replicaId: 2, how: "restart", removed: [] });
   assert.deepEqual(started("b:1", [2], NEWER), { replicaId: 2, how: "restart", removed: [] });
   assert.deepEqual(

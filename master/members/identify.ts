@@ -35,7 +35,7 @@ export interface MasterStart {
   readonly removed: readonly ReplicaId[];
 }
 
-export interface MasterPlace {
+export interface MasterStartConfig {
   readonly raftAddress: string;
   readonly dataDir: string;
   /** The configured initial masters. */
@@ -51,8 +51,8 @@ export interface MasterPlace {
  * - DL_ERR_INVALID_CONFIG if no master runs, and the list of initial masters does not contain this address;
  * - DL_ERR_NOT_LEADER if the running masters have no leader, so their answer is not reliable.
  */
-export function identify(
-  place: MasterPlace,
+export function decideMasterStart(
+  place: MasterStartConfig,
   present: readonly ReplicaId[],
   known: KnownMasters | undefined,
 ): MasterStart {
@@ -74,7 +74,7 @@ export function identify(
   return replaced ? { replicaId: here.replicaId, how: "join", removed: present } : restart;
 }
 
-function firstStart({ raftAddress, initial }: MasterPlace): MasterStart {
+function firstStart({ raftAddress, initial }: MasterStartConfig): MasterStart {
   const self = initial.find((m) => m.raftAddress === raftAddress);
   if (self !== undefined) return { replicaId: self.replicaId, how: "initial", removed: [] };
   const list = initial.map((m) => m.raftAddress).join(", ");
@@ -82,7 +82,7 @@ function firstStart({ raftAddress, initial }: MasterPlace): MasterStart {
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }
 
-function newcomer(place: MasterPlace, known: KnownMasters): MasterStart {
+function newcomer(place: MasterStartConfig, known: KnownMasters): MasterStart {
   const { raftAddress, initial, dataDir } = place;
   if (!known.led) {
     if (isFirstMembership(known, initial)) return firstStart(place);

@@ -1,8 +1,8 @@
 /** Public interface of master/members: this master's replica of shard 0, and the membership of the masters. */
-export { confirmMove, type Move } from "./confirm-move.js";
-export { EmptyMasters } from "./empty-masters.js";
-export { raiseFeatureLevel, VersionLog } from "./feature-level.js";
-export { identify, type KnownMasters, type MasterMember } from "./identify.js";
+export { confirmMove, type MasterAddressMove } from "./confirm-move.js";
+export { EmptyMasterReplacer } from "./empty-masters.js";
+export { HostVersionLogger, raiseFeatureLevel } from "./feature-level.js";
+export { decideMasterStart, type KnownMasters, type MasterMember } from "./identify.js";
 export { MasterCertificates } from "./master-certificates.js";
 export {
   addMaster,

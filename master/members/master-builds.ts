@@ -5,7 +5,7 @@
  */
 import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
-import { type Build, FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
+import { type Build, FEATURE_LEVEL, newerVersionNeededMessage } from "../../shared/types/features.js";
 
 export class MasterBuilds implements PeerRules {
   readonly #levelInForce: () => number;
@@ -42,7 +42,7 @@ export class MasterBuilds implements PeerRules {
   readonly onPeer = ({ raftAddress, requiredLevel, ...build }: PeerBuild): void => {
     this.#builds.set(raftAddress, build);
     if (requiredLevel <= FEATURE_LEVEL) return;
-    this.#fault ??= new OpError("DL_ERR_VERSION", newerNeeded(requiredLevel));
+    this.#fault ??= new OpError("DL_ERR_VERSION", newerVersionNeededMessage(requiredLevel));
     throw this.#fault;
   };
 

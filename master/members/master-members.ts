@@ -5,8 +5,8 @@
  */
 
 import { OpError } from "../../shared/errors.js";
-import { portAbove } from "../../shared/input/host-port.js";
-import { counted } from "../../shared/text/count.js";
+import { withPortOffset } from "../../shared/input/host-port.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Build } from "../../shared/types/features.js";
 import { MASTER_SHARD, type ReplicaId } from "../../shared/types/ids.js";
@@ -45,7 +45,7 @@ const NOT_TOLD: Build = { version: "", featureLevel: 0 };
 function apiAddressOf(raftAddress: string, initial: readonly MasterMember[]): string {
   const listed = initial.find((m) => m.raftAddress === raftAddress);
   if (listed !== undefined) return listed.apiAddress;
-  return portAbove(raftAddress, 1);
+  return withPortOffset(raftAddress, 1);
 }
 
 /**
@@ -93,7 +93,7 @@ export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
 }
 
 /** Returns why the leader must not replace masters automatically, or "" if it may. */
-export function whyMastersStay(store: Pick<Store, "view" | "lineage">): string {
+export function whyMasterReplacementIsBlocked(store: Pick<Store, "view" | "lineage">): string {
   const { deploymentId, scheduler, confirmedLineage } = store.view();
   if (deploymentId === 0) return "the deployment is not initialised";
   if (store.lineage() > confirmedLineage) return "the recovery of the masters is not confirmed";
@@ -180,7 +180,7 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
     throw new OpError("DL_ERR_UNSAFE", what);
   }
   if (rest.length < 3)
-    plan.push(`${counted(rest.length, "is", "are")} left: add others soon, three survive the loss of one`);
+    plan.push(`${pluralize(rest.length, "is", "are")} left: add others soon, three survive the loss of one`);
   return { replicaId, needed: true, plan };
 }
 

@@ -1,7 +1,7 @@
 /** Calls from the leading master to the other masters, to query their local state: backups and certificates. */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { Connection } from "../../shared/client/hosts/connection.js";
-import { HostLink, limitOf } from "../../shared/client/hosts/host-link.js";
+import { createCallLimit, HostLink } from "../../shared/client/hosts/host-link.js";
 import { OpError } from "../../shared/errors.js";
 import type { Method } from "../../shared/wire/index.js";
 import type { MasterState } from "./master-members.js";
@@ -52,7 +52,7 @@ export class MasterPeers {
       this.#access ??= Access.of(this.#credentials);
       const link = this.#links.get(apiAddress) ?? new HostLink(new Connection(apiAddress, this.#access));
       this.#links.set(apiAddress, link);
-      return { master, reply: await link.call(method, request, limitOf(TIMEOUT_MS)) };
+      return { master, reply: await link.call(method, request, createCallLimit(TIMEOUT_MS)) };
     } catch (error) {
       return { master, error };
     }

@@ -19,7 +19,7 @@ import {
   removeMaster,
   silentMs,
   silentVoters,
-  whyMastersStay,
+  whyMasterReplacementIsBlocked,
 } from "./master-members.js";
 import type { Store } from "./store.js";
 
@@ -161,7 +161,7 @@ export class SpareMasters {
         texts.push(`${raftAddress} becomes a voter when master ${silent} is back or removed`);
     }
     if (dead === undefined) return texts.join("; ");
-    const whyNot = whyMastersStay(this.#options.store);
+    const whyNot = whyMasterReplacementIsBlocked(this.#options.store);
     if (whyNot !== "") texts.push(whyNot);
     else if (texts.length === 1 && nextSpareStep(info, this.#options) === undefined) texts.push("no spare is free");
     return texts.join("; ");
@@ -184,7 +184,7 @@ export class SpareMasters {
   /** Adds a spare or removes a master, if that is due. A failure is retried in the next cycle. */
   async #replace(): Promise<void> {
     const { env, store, ...rules } = this.#options;
-    if (rules.spares.length === 0 || whyMastersStay(store) !== "") return;
+    if (rules.spares.length === 0 || whyMasterReplacementIsBlocked(store) !== "") return;
     const running = rules.spares.filter(
       (at) => this.#isRecent(this.#askedMs, at, RUNNING_MS) && !this.#isRecent(this.#triedMs, at, RETRY_MS),
     );

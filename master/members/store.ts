@@ -19,7 +19,7 @@ import {
   type MasterView,
   type ShardRecord,
 } from "../db/index.js";
-import { identify, type KnownMasters, type MasterMember } from "./identify.js";
+import { decideMasterStart, type KnownMasters, type MasterMember } from "./identify.js";
 import { MasterBuilds } from "./master-builds.js";
 
 const PROPOSE_TIMEOUT_MS = 5_000;
@@ -83,7 +83,7 @@ export class Store {
     try {
       const present = replicasHere(host, dataDir);
       const known = await ask(present);
-      const start = identify({ raftAddress, dataDir, initial: members }, present, known);
+      const start = decideMasterStart({ raftAddress, dataDir, initial: members }, present, known);
       for (const removed of start.removed) await host.removeData(MASTER_SHARD, removed);
       const first = start.how === "initial" ? members : [];
       const initial = new Map(first.map((m) => [m.replicaId, m.raftAddress]));

@@ -3,7 +3,7 @@
  * every change takes new pages until the backup has saved the shard. The backup may read from any replica, so the
  * growth is counted for every voter.
  */
-import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { storageOf } from "../../shared/types/storage.js";
@@ -15,7 +15,7 @@ const BACKUP_BYTES_PER_SECOND = 25_000_000;
 const CHANGE_BYTES = 8 * 1_024;
 
 /** Returns the expected growth of each host's files, in bytes. */
-export function* backupGrowth({ db, reports }: PlanView): Sliced<Map<HostId, number>> {
+export function* backupGrowth({ db, reports }: PlanView): SteppedComputation<Map<HostId, number>> {
   const growth = new Map<HostId, number>();
   const loadOf = (shardId: number): ShardLoad | undefined => reports.lastLeaderOf(shardId)?.info.load;
   for (const { spec, ranges } of db.keyspaces.values()) {

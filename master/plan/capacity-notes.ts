@@ -3,17 +3,17 @@
  * and whether the other machines could take over the replicas of a lost machine.
  */
 
-import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { bytesText } from "../../shared/text/size-text.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ReportView } from "../detect/index.js";
 import { backupGrowth } from "./backup-growth.js";
 import { PlanContext } from "./context.js";
-import { isLackOfCapacity, whyNot } from "./placement/placement.js";
+import { isLackOfCapacity, whyHostCannotTakeReplica } from "./placement/placement.js";
 import { capacityWarning, DISK, HEAP, type Resource, type ResourceName } from "./placement/resources.js";
 import type { Plan, PlanView } from "./types.js";
-import { reliefText } from "./wait-text.js";
+import { reliefObstaclesText } from "./wait-text.js";
 
 const NAMED_MAX = 5;
 /** The forecast simulates the loss of this many machines, starting with those that hold the most data. */
@@ -33,13 +33,13 @@ export interface ResourceNotes {
 
 export type CapacityNotes = Readonly<Record<ResourceName, ResourceNotes>>;
 
-export function* capacityNotes(view: PlanView, plan: Plan): Sliced<CapacityNotes> {
+export function* capacityNotes(view: PlanView, plan: Plan): SteppedComputation<CapacityNotes> {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return { disk: yield* notesOf(ctx, plan, DISK), heap: yield* notesOf(ctx, plan, HEAP) };
 }
 
 /** Returns the warnings for the reply to an admin request that puts new shards on these hosts. */
-export function hostWarnings(reports: ReportView, hostIds: Iterable<HostId>): string[] {
+export function hostCapacityWarnings(reports: ReportView, hostIds: Iterable<HostId>): string[] {
   const lines = [...hostIds].flatMap((hostId) =>
     [DISK, HEAP].flatMap(({ name }) => warningLine(reports, hostId, name).map((line) => `warning: ${line}`)),
   );
@@ -51,7 +51,7 @@ function warningLine(reports: ReportView, hostId: HostId, name: ResourceName): s
   return warning === "" ? [] : [`host ${hostId}: ${warning}`];
 }
 
-function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Sliced<ResourceNotes> {
+function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): SteppedComputation<ResourceNotes> {
   const { name } = resource;
   const free = new Map(ctx.current.all().map(({ hostId }) => [hostId, ctx.capacity.freeBytes(hostId, resource)]));
   const hosts = ctx.hosts.filter(({ hostId }) => free.has(hostId));
@@ -59,7 +59,7 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Sliced<Reso
   const warned = hosts.toReversed().flatMap(({ hostId }) => {
     const why = plan.unrelieved?.get(hostId);
     return warningLine(ctx.view.reports, hostId, name).map((line) =>
-      why ? `${line}; its replicas stay: ${reliefText(why)}` : line,
+      why ? `${line}; its replicas stay: ${reliefObstaclesText(why)}` : line,
     );
   });
   const lines = warned.slice(0, NAMED_MAX);
@@ -70,7 +70,7 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): Sliced<Reso
   return { lines, nearlyFull: warned.length, isShort: shortage !== undefined };
 }
 
-function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): Sliced<string[]> {
+function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): SteppedComputation<string[]> {
   const lines = [...(yield* backupGrowth(view))].flatMap(([hostId, bytes]) => {
     const freeBytes = Math.max(0, free.get(hostId) ?? Number.POSITIVE_INFINITY);
     if (bytes <= freeBytes) return [];
@@ -130,9 +130,9 @@ function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId
     const taken = new Set(reports.replicasOf(shardId).map(({ hostId }) => hostId));
     const staying = [...taken].filter((hostId) => !lost.includes(hostId));
     const request = { role, shardId, spec: shard.spec, taken, staying, avoid: "", limited: false };
-    const to = others.find((host) => whyNot(ctx, host, request) === undefined);
+    const to = others.find((host) => whyHostCannotTakeReplica(ctx, host, request) === undefined);
     if (to !== undefined) ctx.capacity.assume(to.hostId, shardId);
-    else if (others.some((host) => isLackOfCapacity(whyNot(ctx, host, request), name))) return false;
+    else if (others.some((host) => isLackOfCapacity(whyHostCannotTakeReplica(ctx, host, request), name))) return false;
   }
   return true;
 }

@@ -6,7 +6,7 @@
 
 import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, targetOf } from "../db/index.js";
+import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, stepTargetOf } from "../db/index.js";
 import { CurrentReports, type HostView, type LeaderClaim } from "../detect/index.js";
 import { type RetiredCounts, retiredCounts } from "./balance/retired-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
@@ -17,7 +17,7 @@ import { type PlacementRules, parseRules } from "./placement/placement-rules.js"
 import { ReplicaAdditions } from "./repair/replica-additions.js";
 import { LARGE_BYTES, transferWeight } from "./repair/transfer-weight.js";
 import type { PlanView } from "./types.js";
-import type { EvacuationReason, HeldBack, Hold, Restraint } from "./waits.js";
+import type { BalancingExclusion, EvacuationReason, PlanningRestriction, ShardHoldWait } from "./waits.js";
 
 /** A repair waits at least this long for a busy host, even with a short `downAfter`. */
 const BUSY_WAIT_MS_MIN = 60_000;
@@ -56,7 +56,7 @@ export class PlanContext {
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
   #additions: ReplicaAdditions | undefined;
   #retired: RetiredCounts | undefined;
-  #restraints: readonly Restraint[] | undefined;
+  #restraints: readonly PlanningRestriction[] | undefined;
   /** The number of repairs in flight, and their total weight. */
   repairsOpen = 0;
   repairsWeight = 0;
@@ -80,7 +80,7 @@ export class PlanContext {
     this.noteSteps(operation);
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     if (this.#isParked(operation)) return;
-    const joins = targetOf(operation, "join");
+    const joins = stepTargetOf(operation, "join");
     if (joins !== undefined) bump(this.#incoming, joins.hostId, transferWeight(this.view, operation.shardId));
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
@@ -90,7 +90,7 @@ export class PlanContext {
       if (joins !== undefined && isCopying) this.countSnapshotTransfer(operation, joins.hostId);
       return;
     }
-    const leaves = targetOf(operation, "remove");
+    const leaves = stepTargetOf(operation, "remove");
     if (leaves !== undefined && joins !== undefined) this.#noteMove(leaves.hostId, joins.hostId, operation.shardId);
   }
 
@@ -184,7 +184,7 @@ export class PlanContext {
   }
 
   /** Why changes are stopped or limited at the moment. */
-  get restraints(): readonly Restraint[] {
+  get restraints(): readonly PlanningRestriction[] {
     const { db, detector, observeOnly } = this.view;
     const { paused, reason } = db.scheduler;
     this.#restraints ??= [
@@ -237,12 +237,12 @@ export class PlanContext {
   }
 
   /** Returns the operator's hold on the shard, or undefined if the shard is not on hold. */
-  holdOf(shard: ShardRecord): Hold | undefined {
+  holdOf(shard: ShardRecord): ShardHoldWait | undefined {
     return shard.holdUntilMs > this.view.wallClockMs ? { kind: "held", reason: shard.holdReason } : undefined;
   }
 
   /** Returns why balancing must skip the shard (a hold, or a `balance` placement rule), or undefined if it need not. */
-  heldBack(shard: ShardRecord): HeldBack | undefined {
+  heldBack(shard: ShardRecord): BalancingExclusion | undefined {
     const balance = shard.spec.placement.length === 0 ? "on" : this.rules(shard.spec).balance;
     return balance === "on" ? this.holdOf(shard) : { kind: "balanceRule", balance };
   }

@@ -9,7 +9,7 @@ import { durationText } from "../../shared/text/duration.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
-import { commit } from "./repair/host-requests.js";
+import { buildCommitAction } from "./repair/host-requests.js";
 import type { PlannedAction, PlanView } from "./types.js";
 
 /**
@@ -30,7 +30,9 @@ export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
   return dead
     .filter((host) => !inOperations.has(host.hostId) && (zoneOf(host) === "" || liveZones.has(zoneOf(host))))
     .filter(({ hostId }) => ctx.memory.host(hostId).hasLasted("removable", removeDownMs))
-    .map(({ hostId }) => commit(0, { kind: "removeHost", hostId, reason, atMs }, `removing host ${hostId}: ${reason}`));
+    .map(({ hostId }) =>
+      buildCommitAction(0, { kind: "removeHost", hostId, reason, atMs }, `removing host ${hostId}: ${reason}`),
+    );
 }
 
 /** The time until the host is removed if nothing changes; undefined if its removal is not pending. */

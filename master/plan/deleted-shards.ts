@@ -5,11 +5,11 @@
  * early, a returning host would keep data that nothing ever deletes.
  */
 
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
-import { commit } from "./repair/host-requests.js";
+import { buildCommitAction } from "./repair/host-requests.js";
 import { findReplacementHosts } from "./replacement-hosts.js";
 import type { PlannedAction } from "./types.js";
 
@@ -40,7 +40,11 @@ export class TombstoneCollector {
     const shardIds = this.#shardIds.slice(0, AT_ONCE);
     if (shardIds.length === 0) return [];
     return [
-      commit(0, { kind: "forgetShards", shardIds }, `no data is left of ${counted(shardIds.length, "deleted shard")}`),
+      buildCommitAction(
+        0,
+        { kind: "forgetShards", shardIds },
+        `no data is left of ${pluralize(shardIds.length, "deleted shard")}`,
+      ),
     ];
   }
 }

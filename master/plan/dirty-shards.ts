@@ -7,7 +7,7 @@
  * Invariant: a shard is skipped only if plan() has found it idle or merely waiting since the last change of its inputs.
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
-import { changedKeys, compareInTable, type HostRecord, type MasterView } from "../db/index.js";
+import { changedKeys, compareByTableOrder, type HostRecord, type MasterView } from "../db/index.js";
 import { CurrentReports, HOST_STATES, type HostState } from "../detect/index.js";
 import type { Plan, PlanView } from "./types.js";
 
@@ -75,7 +75,7 @@ export class DirtyShards {
     for (let shardId = this.#swept; shardId < end; shardId++) this.#open.add(shardId);
     this.#swept = end === db.nextShardId ? 0 : end;
     for (const shardId of this.#open) if (!db.shards.has(shardId)) this.#open.delete(shardId);
-    return [...this.#open].sort(compareInTable);
+    return [...this.#open].sort(compareByTableOrder);
   }
 
   /**

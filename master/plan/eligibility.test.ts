@@ -5,7 +5,12 @@ import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
 import { requestLeader } from "./admin/leader-move.js";
 import { PlanContext } from "./context.js";
-import { hostObstacle, LEADER_ELIGIBILITY, leaderHandicap, leaderObstacle } from "./eligibility.js";
+import {
+  findHostLeaderConcern,
+  findMemberLeaderConcern,
+  LEADER_ELIGIBILITY,
+  leaderCandidatePenalty,
+} from "./eligibility.js";
 import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
 import { shardFacts } from "./shard-facts.js";
 
@@ -28,20 +33,23 @@ test("the first concern that forbids a transfer is reported, and lesser concerns
   const shard = view.db.shards.get(1);
   const facts = shardFacts(ctx, shard ?? assert.fail(), shard?.confirmed ?? assert.fail());
   const [healthy = assert.fail()] = facts.voters;
-  assert.equal(leaderObstacle(ctx, facts, healthy, "evacuate"), undefined);
+  assert.equal(findMemberLeaderConcern(ctx, facts, healthy, "evacuate"), undefined);
 
   const unchecked = { ...healthy, unchecked: true };
-  assert.equal(leaderObstacle(ctx, facts, unchecked, "balance"), "unchecked");
-  assert.equal(leaderObstacle(ctx, facts, unchecked, "evacuate"), undefined);
-  assert.equal(leaderHandicap(ctx, facts, unchecked, "evacuate"), leaderHandicap(ctx, facts, healthy, "evacuate") + 2);
+  assert.equal(findMemberLeaderConcern(ctx, facts, unchecked, "balance"), "unchecked");
+  assert.equal(findMemberLeaderConcern(ctx, facts, unchecked, "evacuate"), undefined);
+  assert.equal(
+    leaderCandidatePenalty(ctx, facts, unchecked, "evacuate"),
+    leaderCandidatePenalty(ctx, facts, healthy, "evacuate") + 2,
+  );
 
   const unconfirmed = { ...unchecked, live: false, condition: "unconfirmed" } as const;
-  assert.equal(leaderObstacle(ctx, facts, unconfirmed, "balance"), "notLive");
-  assert.equal(leaderObstacle(ctx, facts, unconfirmed, "cutOff"), "notLive");
-  assert.equal(leaderObstacle(ctx, { leader: undefined }, unconfirmed, "cutOff"), undefined);
+  assert.equal(findMemberLeaderConcern(ctx, facts, unconfirmed, "balance"), "notLive");
+  assert.equal(findMemberLeaderConcern(ctx, facts, unconfirmed, "cutOff"), "notLive");
+  assert.equal(findMemberLeaderConcern(ctx, { leader: undefined }, unconfirmed, "cutOff"), undefined);
 
-  assert.equal(hostObstacle(ctx, healthy.hostId, "admin"), undefined);
-  assert.equal(hostObstacle(ctx, "unknown host", "admin"), "hostNotUp");
+  assert.equal(findHostLeaderConcern(ctx, healthy.hostId, "admin"), undefined);
+  assert.equal(findHostLeaderConcern(ctx, "unknown host", "admin"), "hostNotUp");
 });
 
 test("an operator may choose an unchecked replica as the leader, and is warned", () => {

@@ -10,10 +10,10 @@ import type { ShardSpec } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { isTooOld } from "./host-levels.js";
 import type { MemberFacts } from "./member-facts.js";
-import { fits } from "./placement/placement-rules.js";
+import { matchesHostFilters } from "./placement/placement-rules.js";
 import type { ShardFacts } from "./shard-facts.js";
 
-export type LeaderPurpose =
+export type LeaderTransferPurpose =
   /** Balancing wants to follow the shard's placement rule for leaders, or to even out leaders or load. */
   | "balance"
   /** The current leader has to give up the leadership, for example because its host is drained. */
@@ -29,7 +29,7 @@ export type LeaderPurpose =
  */
 export type Eligibility = "yes" | "second" | "last" | "no";
 
-type Row = Readonly<Record<LeaderPurpose, Eligibility>>;
+type Row = Readonly<Record<LeaderTransferPurpose, Eligibility>>;
 
 /**
  * For each concern and purpose, whether a member with that concern may become the leader. If several rows forbid a
@@ -58,8 +58,8 @@ export const LEADER_ELIGIBILITY = {
 export type LeaderConcern = keyof typeof LEADER_ELIGIBILITY;
 
 const CONCERNS = Object.keys(LEADER_ELIGIBILITY) as readonly LeaderConcern[];
-/** A member is a last choice for the leadership if its `leaderHandicap` is at least this. */
-export const LAST_CHOICE = 2;
+/** A member is a last choice for the leadership if its `leaderCandidatePenalty` is at least this. */
+export const LAST_CHOICE_PENALTY = 2;
 
 type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" | "unchecked" | "progress">;
 type CandidateShard = Pick<ShardFacts, "leader">;
@@ -68,18 +68,22 @@ type CandidateShard = Pick<ShardFacts, "leader">;
  * Returns the first concern that forbids transferring any leadership to this host, or undefined if there is none.
  * Balancing calls this before it checks individual shards.
  */
-export function hostObstacle(ctx: PlanContext, hostId: HostId, purpose: LeaderPurpose): LeaderConcern | undefined {
+export function findHostLeaderConcern(
+  ctx: PlanContext,
+  hostId: HostId,
+  purpose: LeaderTransferPurpose,
+): LeaderConcern | undefined {
   return CONCERNS.find(
     (concern) => LEADER_ELIGIBILITY[concern][purpose] === "no" && appliesToHost(ctx, concern, hostId),
   );
 }
 
 /** The first concern about the member or its host that forbids the transfer; undefined if the member may lead. */
-export function leaderObstacle(
+export function findMemberLeaderConcern(
   ctx: PlanContext,
   shard: CandidateShard,
   member: Candidate,
-  purpose: LeaderPurpose,
+  purpose: LeaderTransferPurpose,
 ): LeaderConcern | undefined {
   return CONCERNS.find(
     (concern) => LEADER_ELIGIBILITY[concern][purpose] === "no" && applies(ctx, concern, shard, member),
@@ -90,19 +94,19 @@ export function leaderObstacle(
  * Ranks a member that may lead; lower is better. The result is 0 without any concern, 1 for a second choice, 2 for a
  * last choice, and 3 for both.
  */
-export function leaderHandicap(
+export function leaderCandidatePenalty(
   ctx: PlanContext,
   shard: CandidateShard,
   member: Candidate,
-  purpose: LeaderPurpose,
+  purpose: LeaderTransferPurpose,
 ): number {
   const is = (choice: Eligibility): boolean =>
     CONCERNS.some((concern) => LEADER_ELIGIBILITY[concern][purpose] === choice && applies(ctx, concern, shard, member));
-  return (is("last") ? LAST_CHOICE : 0) + (is("second") ? 1 : 0);
+  return (is("last") ? LAST_CHOICE_PENALTY : 0) + (is("second") ? 1 : 0);
 }
 
 /** True if the host is healthy and in service, so that optional moves may give it replicas and leaders. */
-export function isInUse(ctx: PlanContext, hostId: HostId): boolean {
+export function isHostInService(ctx: PlanContext, hostId: HostId): boolean {
   if (ctx.view.db.hosts.get(hostId)?.admitted !== true || ctx.host(hostId)?.state === "Isolated") return false;
   return !isTooOld(ctx.view, hostId) && ctx.steadyDataSet(hostId) !== undefined && !ctx.isAvoided(hostId);
 }
@@ -112,7 +116,7 @@ export function isPreferredLeader(ctx: PlanContext, spec: ShardSpec, hostId: Hos
   const rule = spec.placement.length === 0 ? undefined : ctx.rules(spec).leader;
   if (rule === undefined) return true;
   const host = ctx.view.db.hosts.get(hostId);
-  return host !== undefined && fits(host, rule);
+  return host !== undefined && matchesHostFilters(host, rule);
 }
 
 /**
@@ -165,7 +169,7 @@ function appliesToHost(ctx: PlanContext, concern: LeaderConcern, hostId: HostId)
     case "largeSnapshot":
       return ctx.incomingLarge(hostId) > 0;
     case "hostNotInUse":
-      return !isInUse(ctx, hostId);
+      return !isHostInService(ctx, hostId);
     case "hostCrashed":
       return ctx.nowMs - (ctx.host(hostId)?.crashedMs ?? Number.NEGATIVE_INFINITY) < ctx.view.config.calmMs;
     case "notLive":

@@ -1,13 +1,13 @@
 /** Explains the state of a shard in text for operators: its members, and why the planner takes no action. */
 
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { retirementOf } from "../db/index.js";
+import { findRetiringSplit } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { PlanContext } from "./context.js";
-import { unreachedHosts } from "./repair/lagging.js";
+import { hostsWithBrokenLinks } from "./repair/lagging.js";
 import { ReplicaAdditions } from "./repair/replica-additions.js";
-import { passShard } from "./shard-rules.js";
+import { applyShardRules } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
 import { waitsText } from "./wait-text.js";
 
@@ -17,24 +17,24 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
 }
 
 /** For each reporting host, the peers with which it has recently failed to exchange Raft messages. */
-export function explainUnreached(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
-  return unreachedHosts(new PlanContext(view, view.detector.effectiveMs, 0));
+export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
+  return hostsWithBrokenLinks(new PlanContext(view, view.detector.effectiveMs, 0));
 }
 
 /** Hosts that are avoided because a snapshot transfer to them has failed, with the reason. */
-export function explainBadTargets(view: PlanView): ReadonlyMap<HostId, string> {
+export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
 }
 
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [`shard ${shardId} is not known`];
-  const { facts, status, wantedOperation } = passShard(new PlanContext(view, nowMs, 0), shard);
+  const { facts, status, wantedOperation } = applyShardRules(new PlanContext(view, nowMs, 0), shard);
   const { name, app, voters, nonVotings } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;
-  const lines = [`${title} of app ${app}: ${state}, wanted ${counted(voters, "voter")}, ${nonVotings} non-voting`];
-  const children = retirementOf(view.db, shardId)?.children.map((child) => child.shardId);
+  const lines = [`${title} of app ${app}: ${state}, wanted ${pluralize(voters, "voter")}, ${nonVotings} non-voting`];
+  const children = findRetiringSplit(view.db, shardId)?.children.map((child) => child.shardId);
   if (children !== undefined)
     lines.push(`retired: split into shards ${children.join(" and ")}, to which it forwards calls`);
   if (facts !== undefined) {

@@ -6,24 +6,35 @@
  *
  * The forecasts must use the planner's own rules.
  */
-import type { Sliced } from "../../shared/scheduling/sliced.js";
-import { counted } from "../../shared/text/count.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
+import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
 import type { MemberFacts } from "./member-facts.js";
 import { matchNonVoterSlots } from "./placement/non-voter-slots.js";
-import { crowdingOf, placeReplica, type Unplaced, whyUnfit } from "./placement/placement.js";
+import {
+  findBrokenPlacementRule,
+  type PlacementFailure,
+  placeReplica,
+  sharedDomainScore,
+} from "./placement/placement.js";
 import { DISK } from "./placement/resources.js";
-import { type Held, hostsHolding, type ShardFacts, shardFacts, stayingHosts } from "./shard-facts.js";
-import type { PlanView, Reason } from "./types.js";
+import {
+  hostsWithReplicaOf,
+  remainingVoterHosts,
+  type ShardFacts,
+  type ShardWithMembers,
+  shardFacts,
+} from "./shard-facts.js";
+import type { PlanView, ShardExplanationLine } from "./types.js";
 import { waitsText } from "./wait-text.js";
 
 interface Found {
   /** Members that could not leave, with the reason. */
-  readonly blocked: Reason[];
+  readonly blocked: ShardExplanationLine[];
   /** Members that can leave as soon as an obstacle is gone, with that obstacle. */
-  readonly delayed: Reason[];
+  readonly delayed: ShardExplanationLine[];
   /** Shards whose members would be spread worse over machines, zones and regions. */
   readonly crowded: ShardId[];
   /** The replicas that each host would receive, and the sum of their reported sizes. */
@@ -37,7 +48,11 @@ export interface DrainForecast extends Found {
   readonly members: number;
 }
 
-export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly HostId[]): Sliced<DrainForecast> {
+export function* forecastDrain(
+  view: PlanView,
+  nowMs: number,
+  hostIds: readonly HostId[],
+): SteppedComputation<DrainForecast> {
   const db = withHosts(view.db, hostIds, { draining: true });
   const ctx = new PlanContext({ ...view, db }, nowMs, 0);
   const leaving = new Set(hostIds);
@@ -59,7 +74,7 @@ export function* forecastDrain(view: PlanView, nowMs: number, hostIds: readonly 
     }
     // Check that the member can be placed even if the shard's obstacle is temporary.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
-    const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : stayingHosts(facts);
+    const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVoterHosts(facts);
     const isPlaced = placeAll({ ctx, held, voting, found }, moving);
     if (isPlaced && passing !== undefined) found.delayed.push({ shardId, text: passing });
   }
@@ -89,13 +104,13 @@ function whyLater(facts: ShardFacts): string | undefined {
 function whyFixed(facts: ShardFacts): string | undefined {
   if (facts.inconsistent !== "") return facts.inconsistent;
   if (facts.leader === undefined) return "fewer than a quorum of its voters are running";
-  if (facts.margin < 0) return `${counted(facts.margin + facts.quorum, "live voter")}, quorum is ${facts.quorum}`;
+  if (facts.margin < 0) return `${pluralize(facts.margin + facts.quorum, "live voter")}, quorum is ${facts.quorum}`;
   return undefined;
 }
 
 interface Placing {
   readonly ctx: PlanContext;
-  readonly held: Held;
+  readonly held: ShardWithMembers;
   /** The hosts of the remaining voters. A repair would avoid their machines and zones. */
   readonly voting: readonly HostId[];
   readonly found: Found;
@@ -104,7 +119,7 @@ interface Placing {
 /** Chooses a new host for each moving member. Returns true if a host is available for all of them now. */
 function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving[]): boolean {
   const { shardId, spec } = held.shard;
-  const taken = hostsHolding(ctx, held);
+  const taken = hostsWithReplicaOf(ctx, held);
   const staying = voting.filter((hostId) => !moving.some((m) => m.hostId === hostId));
   let worse = false;
   let isPlaced = true;
@@ -122,7 +137,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
       continue;
     }
     const to = placement.place.hostId;
-    worse ||= crowdingOf(ctx, to, staying) > crowdingOf(ctx, hostId, staying);
+    worse ||= sharedDomainScore(ctx, to, staying) > sharedDomainScore(ctx, hostId, staying);
     taken.add(to);
     if (role !== "nonVoting") staying.push(to);
     ctx.notePlaced(to);
@@ -144,12 +159,12 @@ export interface ChangeForecast {
 const ORDERED = { avoid: "", limited: false, mark: "order" } as const;
 
 /** Predicts which members would be added, moved and removed if the shard were given this spec. */
-export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): ChangeForecast {
+export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): ChangeForecast {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const { shardId, confirmed } = shard;
   if (confirmed === undefined) return { lines: ["after it has been created"], against: "" };
   const facts = shardFacts(ctx, shard, confirmed);
-  const taken = hostsHolding(ctx, facts);
+  const taken = hostsWithReplicaOf(ctx, facts);
   const staying = facts.members.map((m) => m.hostId);
   const { lines, against } = moveUnfit({ ctx, facts, spec, taken, staying });
   const nonVoterSlots = matchNonVoterSlots(ctx, { ...shard, spec }, confirmed);
@@ -161,7 +176,7 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
   for (const [role, has, wanted] of counts) {
     const leaving = role === "nonVoting" ? nonVoterSlots.surplus.length : Math.max(0, has - wanted);
     if (leaving > 0)
-      lines.push(`${leaving} of ${counted(has, "member")} of role ${role} ${leaving === 1 ? "leaves" : "leave"}`);
+      lines.push(`${leaving} of ${pluralize(has, "member")} of role ${role} ${leaving === 1 ? "leaves" : "leave"}`);
     for (let n = has - leaving; n < wanted; n++) {
       const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
       const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
@@ -186,7 +201,7 @@ interface Findings {
   readonly against: string[];
 }
 
-function tellUnplaced(findings: Findings, what: string, { waits, temporary }: Unplaced): void {
+function tellUnplaced(findings: Findings, what: string, { waits, temporary }: PlacementFailure): void {
   if (temporary) findings.lines.push(`${what} yet: ${waitsText(waits)}`);
   else findings.against.push(`${what}: ${waitsText(waits)}`);
 }
@@ -206,7 +221,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
     const host = ctx.view.db.hosts.get(hostId);
     const others = staying.filter((other) => other !== hostId);
     const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others };
-    if (host === undefined || whyUnfit(ctx, host, request) === undefined) continue;
+    if (host === undefined || findBrokenPlacementRule(ctx, host, request) === undefined) continue;
     const placement = placeReplica(ctx, { ...request, ...ORDERED });
     if ("place" in placement) {
       const to = placement.place.hostId;
@@ -227,10 +242,14 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
 }
 
 /** Returns the shards that would lose their quorum while these hosts are down, except those that have none now. */
-export function* forecastAbsence(view: PlanView, nowMs: number, hostIds: readonly HostId[]): Sliced<readonly Reason[]> {
+export function* forecastQuorumLoss(
+  view: PlanView,
+  nowMs: number,
+  hostIds: readonly HostId[],
+): SteppedComputation<readonly ShardExplanationLine[]> {
   const ctx = new PlanContext(view, nowMs, 0);
   const away = new Set(hostIds);
-  const lost: Reason[] = [];
+  const lost: ShardExplanationLine[] = [];
   for (const shard of view.db.shards.values()) {
     yield;
     if (shard.tombstone || shard.confirmed === undefined || membersOn(ctx, shard, away).length === 0) continue;
@@ -238,7 +257,7 @@ export function* forecastAbsence(view: PlanView, nowMs: number, hostIds: readonl
     const live = members.filter((m) => m.live && m.role !== "nonVoting");
     const left = live.filter((m) => !away.has(m.hostId)).length;
     if (live.length < quorum || left >= quorum) continue;
-    lost.push({ shardId: shard.shardId, text: `${counted(left, "live voter")} would be left, quorum is ${quorum}` });
+    lost.push({ shardId: shard.shardId, text: `${pluralize(left, "live voter")} would be left, quorum is ${quorum}` });
   }
   return lost;
 }

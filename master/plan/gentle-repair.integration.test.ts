@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { apart, LONG_MS, leaders, many, settled } from "../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, World } from "../../test/sim/planner/planner-world.js";
-import { targetOf } from "../db/index.js";
+import { stepTargetOf } from "../db/index.js";
 import { PlanContext } from "./context.js";
 
 const LARGE = 1e9;
@@ -35,7 +35,7 @@ test("a host gets four large snapshot transfers at a time, and small ones pass t
   world.kill(1);
   assert.ok(world.runUntil(() => small.every((shardId) => world.isWhole(shardId)), 60_000));
   world.run(5_000);
-  const copies = [...world.state.operations.values()].map((operation) => targetOf(operation, "join")?.hostId);
+  const copies = [...world.state.operations.values()].map((operation) => stepTargetOf(operation, "join")?.hostId);
   assert.deepEqual(
     copies.sort(),
     ["h2", "h3", "h4"].flatMap((hostId) => Array(4).fill(hostId)),

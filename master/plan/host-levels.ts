@@ -11,14 +11,14 @@
 import {
   FEATURE_LEVEL,
   HOSTS_LEVEL_MIN,
-  outsideWindow,
   PEER_LEVEL_MIN,
+  peerTooOldMessage,
   versionOfLevel,
 } from "../../shared/types/features.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
-export type LevelView = Pick<PlanView, "db" | "detector" | "reports">;
+export type FeatureLevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
 /** The highest feature level that concerns only the masters, and that therefore works with hosts of any version. */
 const ANY_HOST = HOSTS_LEVEL_MIN - 1;
@@ -28,7 +28,7 @@ const NAMED_MAX = 5;
  * The highest level that the hosts allow. It stays low until the first host reports, so that hosts of an older version
  * can still join new masters.
  */
-export function levelOfHosts(view: LevelView): number {
+export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
   let lowest: number | undefined;
   for (const hostId of knownHosts(view)) {
     const level = allowedBy(view, hostId);
@@ -40,7 +40,7 @@ export function levelOfHosts(view: LevelView): number {
 /**
  * True if the host's version is below the current feature level, or outside the upgrade window. Its peers refuse it.
  */
-export function isTooOld({ db, reports }: LevelView, hostId: HostId): boolean {
+export function isTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
   return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
 }
 
@@ -48,11 +48,11 @@ export function isTooOld({ db, reports }: LevelView, hostId: HostId): boolean {
  * Returns a note for operators if the host is too old or keeps the feature level from rising, including what to do
  * about it. Otherwise returns an empty string.
  */
-export function levelNote(view: LevelView, hostId: HostId): string {
+export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): string {
   const { db, reports } = view;
   const report = reports.of(hostId);
   if (isTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
-    if (db.featureLevel < PEER_LEVEL_MIN) return `too old: it ${outsideWindow(report?.version)}`;
+    if (db.featureLevel < PEER_LEVEL_MIN) return `too old: it ${peerTooOldMessage(report?.version)}`;
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
   }
@@ -62,11 +62,11 @@ export function levelNote(view: LevelView, hostId: HostId): string {
   return `holds back feature level ${FEATURE_LEVEL}: ${todo}`;
 }
 
-/** One line for each different `levelNote`, with the Raft addresses of its hosts. */
-export function levelLines(view: LevelView): string[] {
+/** One line for each different `hostFeatureLevelNote`, with the Raft addresses of its hosts. */
+export function featureLevelNoteLines(view: FeatureLevelView): string[] {
   const notes = new Map<string, string[]>();
   for (const { hostId, raftAddress } of view.db.hosts.values()) {
-    const note = levelNote(view, hostId);
+    const note = hostFeatureLevelNote(view, hostId);
     if (note === "") continue;
     const addresses = notes.get(note) ?? [];
     addresses.push(raftAddress);
@@ -78,17 +78,17 @@ export function levelLines(view: LevelView): string[] {
   });
 }
 
-function holdsLevelBack(view: LevelView, hostId: HostId): boolean {
+function holdsLevelBack(view: FeatureLevelView, hostId: HostId): boolean {
   return view.db.featureLevel < FEATURE_LEVEL && (allowedBy(view, hostId) ?? FEATURE_LEVEL) < FEATURE_LEVEL;
 }
 
-function* knownHosts({ db, reports }: LevelView): Generator<HostId> {
+function* knownHosts({ db, reports }: FeatureLevelView): Generator<HostId> {
   for (const { hostId } of db.hosts.values()) yield hostId;
   for (const { hostId } of reports.all()) if (!db.hosts.has(hostId)) yield hostId;
 }
 
 /** The highest level that this host allows; undefined if it does not count. */
-function allowedBy({ db, detector, reports }: LevelView, hostId: HostId): number | undefined {
+function allowedBy({ db, detector, reports }: FeatureLevelView, hostId: HostId): number | undefined {
   const seen = detector.hosts.get(hostId);
   const record = db.hosts.get(hostId);
   const hasMembers = (db.placedCounts.get(hostId) ?? 0) > 0;

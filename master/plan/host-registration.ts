@@ -6,10 +6,10 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { HostFacts, HostRecord } from "../db/index.js";
 import type { HostReport } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
-import { commit } from "./repair/host-requests.js";
+import { buildCommitAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 
-export function registrations(ctx: PlanContext): PlannedAction[] {
+export function planHostRegistrations(ctx: PlanContext): PlannedAction[] {
   const { db, reports, wallClockMs } = ctx.view;
   if (db.deploymentId === 0) return [];
   const actions: PlannedAction[] = [...maintenanceEnds(ctx), ...returns(ctx)];
@@ -20,7 +20,7 @@ export function registrations(ctx: PlanContext): PlannedAction[] {
     if (record !== undefined && isSame(record, report)) continue;
     const host = factsOf(report);
     const reason = record === undefined ? `new host ${host.hostId}` : `host ${host.hostId} changed`;
-    actions.push(commit(0, { kind: "registerHost", host, atMs: wallClockMs }, reason));
+    actions.push(buildCommitAction(0, { kind: "registerHost", host, atMs: wallClockMs }, reason));
   }
   return actions;
 }
@@ -34,7 +34,11 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
   for (const { hostId, maintenanceUntilMs, removed } of db.hosts.values()) {
     if (removed || maintenanceUntilMs === 0 || maintenanceUntilMs > atMs) continue;
     actions.push(
-      commit(0, { kind: "setMaintenance", hostId, untilMs: 0, reason: "", atMs }, `maintenance of ${hostId} ended`),
+      buildCommitAction(
+        0,
+        { kind: "setMaintenance", hostId, untilMs: 0, reason: "", atMs },
+        `maintenance of ${hostId} ended`,
+      ),
     );
   }
   return actions;
@@ -49,7 +53,7 @@ function returns(ctx: PlanContext): PlannedAction[] {
   }
   if (hostIds.length === 0) return [];
   const reason = "reporting again";
-  return [commit(0, { kind: "acknowledgeLoss", hostIds, acknowledged: false, reason, atMs }, reason)];
+  return [buildCommitAction(0, { kind: "acknowledgeLoss", hostIds, acknowledged: false, reason, atMs }, reason)];
 }
 
 function factsOf(report: HostReport): HostFacts {

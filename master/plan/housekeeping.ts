@@ -13,9 +13,9 @@ import { roleOf } from "../../shared/types/membership.js";
 import { compareMembership, membersOfShard, type ShardRecord } from "../db/index.js";
 import type { LeaderClaim, ReplicaObservation } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
-import { requestTo } from "./repair/host-requests.js";
+import { buildHostRequestAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
-import type { Wait, ZombieDoubt } from "./waits.js";
+import type { Wait, ZombieKeptReason } from "./waits.js";
 
 export interface Housekeeping {
   readonly actions: readonly PlannedAction[];
@@ -26,7 +26,7 @@ export interface Housekeeping {
 export const NO_HOUSEKEEPING: Housekeeping = { actions: [], doing: [], waiting: [] };
 
 /** Restarts members that do not run although their host is alive and has their data. */
-export function restarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
+export function planReplicaRestarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: Wait[] = [];
@@ -84,11 +84,18 @@ export function buildRetriedRequest(
   // A host executes each request id only once. So the id includes the term, to differ from another master's attempts,
   // and the start time, to differ from an earlier request with the same purpose.
   const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
-  return requestTo(ctx, { hostId, shardId: shard.shardId, operationId: 0, requestId, action, reason: text });
+  return buildHostRequestAction(ctx, {
+    hostId,
+    shardId: shard.shardId,
+    operationId: 0,
+    requestId,
+    action,
+    reason: text,
+  });
 }
 
 /** Stops and removes replicas that a host runs or stores, but that are not members. */
-export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
+export function planZombieRemovals(ctx: PlanContext, shard: ShardRecord): Housekeeping {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: Wait[] = [];
@@ -152,7 +159,7 @@ function whyNotZombie(
   shard: ShardRecord,
   seen: ReplicaObservation,
   leader: LeaderClaim | undefined,
-): ZombieDoubt | undefined {
+): ZombieKeptReason | undefined {
   // The replicas of a deleted shard need no confirmation from a leader, because only shard 0 decides about deletion.
   if (shard.tombstone) return undefined;
   const m = shard.confirmed;

@@ -2,10 +2,10 @@
  * Creates the shards that keyspaces lack. Each command names its slot range, so repeating the command creates no
  * duplicate. A keyspace therefore becomes complete even if its creation is interrupted.
  */
-import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { PlanContext } from "./context.js";
 import { placeShard } from "./placement/placement.js";
-import { commit } from "./repair/host-requests.js";
+import { buildCommitAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 import type { Wait } from "./waits.js";
 
@@ -17,7 +17,7 @@ interface Missing {
   readonly waits: readonly Wait[];
 }
 
-export function* missingShards(ctx: PlanContext): Sliced<Missing> {
+export function* planMissingShards(ctx: PlanContext): SteppedComputation<Missing> {
   const actions: PlannedAction[] = [];
   const waits: Wait[] = [];
   if (!ctx.mayPlan) return { actions, waits };
@@ -33,7 +33,7 @@ export function* missingShards(ctx: PlanContext): Sliced<Missing> {
       const { places } = placement;
       const atMs = ctx.view.wallClockMs;
       const command = { kind: "createKeyspaceShard", keyspace: name, firstSlot, places, atMs } as const;
-      actions.push(commit(0, command, `keyspace ${name} has no shard for the slots from ${firstSlot} on`));
+      actions.push(buildCommitAction(0, command, `keyspace ${name} has no shard for the slots from ${firstSlot} on`));
       yield;
     }
   }

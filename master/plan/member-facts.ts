@@ -13,7 +13,7 @@
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
-import { type Operation, type ShardRecord, targetOf } from "../db/index.js";
+import { type Operation, type ShardRecord, stepTargetOf } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { type MemberCondition, makesNoProgress } from "./member-condition.js";
@@ -27,7 +27,7 @@ import {
 } from "./repair/progress.js";
 
 /** Why a member must leave its shard. The first reason that applies counts. */
-export type Eviction =
+export type EvictionReason =
   /** The member's host keeps crashing, freezing or losing its links. */
   | "hostFailing"
   /** The member has been behind its leader for a long time, and does not catch up. */
@@ -52,7 +52,7 @@ export interface MemberFacts {
   /** The member will not come back with its data. */
   readonly lost: boolean;
   /** Set if the member must leave the shard, although it may still run. */
-  readonly eviction: Eviction | undefined;
+  readonly eviction: EvictionReason | undefined;
   /** Set while a confirmed leader reports that the member is not caught up. */
   readonly progress?: ProgressRecord | undefined;
   readonly progressProblem?: ProgressProblem | undefined;
@@ -72,7 +72,7 @@ export interface MemberFacts {
 }
 
 /** The inputs that are the same for all members of a shard. */
-export interface ShardScope {
+export interface MemberFactsInput {
   readonly ctx: PlanContext;
   readonly shard: ShardRecord;
   readonly leader: LeaderClaim | undefined;
@@ -94,13 +94,13 @@ interface MemberEvidence {
 
 type DraftFacts = { -readonly [Key in keyof MemberFacts]: MemberFacts[Key] };
 
-export function memberFacts(scope: ShardScope, replicaId: ReplicaId, hostId: HostId, role: Role): MemberFacts {
+export function memberFacts(scope: MemberFactsInput, replicaId: ReplicaId, hostId: HostId, role: Role): MemberFacts {
   const { ctx, shard, leader, operation } = scope;
   const evidence: MemberEvidence = {
     replicaId,
     hostId,
     isLeader: leader?.hostId === hostId && leader.info.replicaId === replicaId,
-    isNew: operation !== undefined && targetOf(operation, "join")?.replicaId === replicaId,
+    isNew: operation !== undefined && stepTargetOf(operation, "join")?.replicaId === replicaId,
     info: ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId),
     seenByLeader: leader?.info.progress.find((p) => p.replicaId === replicaId),
   };
@@ -137,9 +137,9 @@ export function hasLostData({ lost, condition }: MemberFacts): boolean {
 
 /**
  * True if the member may be removed before it has a replacement. A member with damaged data still votes, so the caller
- * must also check the quorum with `guardStep`.
+ * must also check the quorum with `checkQuorumForStep`.
  */
-export function isExpendable(member: MemberFacts): boolean {
+export function mayRemoveBeforeReplacement(member: MemberFacts): boolean {
   if (hasLostData(member)) return true;
   return member.eviction !== undefined && member.trouble?.kind === "damaged" && makesNoProgress(member);
 }
@@ -147,7 +147,7 @@ export function isExpendable(member: MemberFacts): boolean {
 // Step 1: the condition
 
 /** Creates the member's facts with its condition. The fields that later steps decide get their neutral values. */
-function describeCondition(scope: ShardScope, evidence: MemberEvidence, role: Role): DraftFacts {
+function describeCondition(scope: MemberFactsInput, evidence: MemberEvidence, role: Role): DraftFacts {
   const { replicaId, hostId, isLeader, info, seenByLeader } = evidence;
   const condition = conditionOf(scope, evidence);
   return {
@@ -174,7 +174,7 @@ function isRunning(condition: MemberCondition): boolean {
   return condition === "running" || condition === "unconfirmed";
 }
 
-function conditionOf(scope: ShardScope, evidence: MemberEvidence): MemberCondition {
+function conditionOf(scope: MemberFactsInput, evidence: MemberEvidence): MemberCondition {
   const { ctx, shard } = scope;
   const { hostId, replicaId, info } = evidence;
   const host = ctx.host(hostId);
@@ -198,7 +198,7 @@ function conditionOnSilentHost(ctx: PlanContext, { hostId, seenByLeader }: Membe
   return host?.liveness === "down" && isUnreachable ? "down" : "silent";
 }
 
-function isHeardByLeader({ ctx, leader }: ShardScope, { isLeader, seenByLeader }: MemberEvidence): boolean {
+function isHeardByLeader({ ctx, leader }: MemberFactsInput, { isLeader, seenByLeader }: MemberEvidence): boolean {
   // `silentMs` is as old as the leader's last report: the member may have fallen silent since.
   const reportAgeMs = ctx.host(leader?.hostId ?? "")?.ageMs ?? 0;
   return (
@@ -207,7 +207,7 @@ function isHeardByLeader({ ctx, leader }: ShardScope, { isLeader, seenByLeader }
 }
 
 /** True if the host's data set is not the one on which this replica was started. */
-function isWiped({ ctx, shard }: ShardScope, { replicaId, hostId }: MemberEvidence): boolean {
+function isWiped({ ctx, shard }: MemberFactsInput, { replicaId, hostId }: MemberEvidence): boolean {
   const startedOn = shard.dataSets.get(replicaId);
   const registered = ctx.view.db.hosts.get(hostId)?.dataSetId;
   return startedOn !== undefined && registered !== undefined && startedOn !== registered;
@@ -227,7 +227,7 @@ function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefine
 // Step 2: the catch-up
 
 /** Sets `restoring` and `live`. */
-function checkCatchUp(scope: ShardScope, evidence: MemberEvidence, facts: DraftFacts): void {
+function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: DraftFacts): void {
   const { ctx, shard } = scope;
   const isNonVoter = facts.role === "nonVoting";
   const caughtUp = evidence.isLeader || isCaughtUp(scope, evidence, isNonVoter);
@@ -241,7 +241,7 @@ function checkCatchUp(scope: ShardScope, evidence: MemberEvidence, facts: DraftF
 
 /** True if the follower is within `catchUpEntries` of the leader's commit index. */
 function isCaughtUp(
-  { ctx, leader }: ShardScope,
+  { ctx, leader }: MemberFactsInput,
   { isNew, seenByLeader }: MemberEvidence,
   isNonVoter: boolean,
 ): boolean {
@@ -262,7 +262,7 @@ function isLagging({ isNew, seenByLeader }: MemberEvidence, { condition, trouble
 
 /** Sets `progress` and `progressProblem` of a member that has not caught up. */
 function trackCatchUp(
-  { ctx, shard, leader, operation }: ShardScope,
+  { ctx, shard, leader, operation }: MemberFactsInput,
   evidence: MemberEvidence,
   facts: DraftFacts,
 ): void {
@@ -282,7 +282,11 @@ function trackCatchUp(
 
 // Step 3: eviction and loss
 
-function findEviction(scope: ShardScope, evidence: MemberEvidence, facts: MemberFacts): Eviction | undefined {
+function findEviction(
+  scope: MemberFactsInput,
+  evidence: MemberEvidence,
+  facts: MemberFacts,
+): EvictionReason | undefined {
   const { ctx } = scope;
   // Update these two timers even if an earlier eviction reason applies, so that they do not start again when that
   // reason ends.
@@ -304,7 +308,7 @@ function findEviction(scope: ShardScope, evidence: MemberEvidence, facts: Member
  * its own replacement, and the next replacement would begin from the start.
  */
 function trackLag(
-  { ctx, shard }: ShardScope,
+  { ctx, shard }: MemberFactsInput,
   evidence: MemberEvidence,
   facts: MemberFacts,
   isStranded: boolean,
@@ -333,7 +337,7 @@ function trackStranded(ctx: PlanContext, { hostId, seenByLeader }: MemberEvidenc
 
 /** True if the replica must be replaced because of its problem with applying entries, usually after `downAfter`. */
 function trackApplyTrouble(
-  { ctx, leader }: ShardScope,
+  { ctx, leader }: MemberFactsInput,
   { hostId, info }: MemberEvidence,
   trouble: ApplyTrouble,
 ): boolean {
@@ -357,7 +361,7 @@ function trackApplyTrouble(
 }
 
 /** True if the member will not come back with its data. */
-function trackLoss({ ctx, shard }: ShardScope, { replicaId, condition }: MemberFacts): boolean {
+function trackLoss({ ctx, shard }: MemberFactsInput, { replicaId, condition }: MemberFacts): boolean {
   switch (condition) {
     case "wiped":
     case "refused":

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONFIG, type WorldReplica } from "../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
-import { targetOf } from "../db/index.js";
+import { stepTargetOf } from "../db/index.js";
 import { hostFaults } from "../views/host-notes.js";
 
 const D = TIMING.downMs;
@@ -73,7 +73,7 @@ function runWith(
 /** The replica that the open operation of shard 1 adds, once its host has it. */
 function newMember(world: World): { readonly host: number; readonly replica: WorldReplica } | undefined {
   const operation = world.state.operations.get(world.state.shards.get(1)?.operationId ?? 0);
-  const place = operation && targetOf(operation, "join");
+  const place = operation && stepTargetOf(operation, "join");
   const replica = place && world.hosts.get(place.hostId)?.replica(1, place.replicaId);
   return place && replica && { host: numberOf(place.hostId), replica };
 }

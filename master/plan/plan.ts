@@ -12,42 +12,42 @@
  * Without a connection to NATS the planner plans nothing. DetectorView describes the other restrictions.
  */
 
-import { atOnce, type Sliced } from "../../shared/scheduling/sliced.js";
+import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type Command, type ConfirmEntry, isReplicaId, openSplits } from "../db/index.js";
 import { transferRequestedLeaders } from "./admin/leader-move.js";
-import { followPlanner } from "./admin/planner-moves.js";
+import { followPlannerModule } from "./admin/planner-moves.js";
 import { balanceLeaders } from "./balance/balance-leaders.js";
 import { balanceReplicas } from "./balance/balance-replicas.js";
-import { leaveSlowHosts } from "./balance/leader-transfers.js";
-import { relieve } from "./balance/relief.js";
+import { moveLeadersOffSlowHosts } from "./balance/leader-transfers.js";
+import { moveReplicasOffFullHosts } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
 import { removeDeadHosts } from "./dead-hosts.js";
-import { registrations } from "./host-registration.js";
-import { missingShards } from "./keyspaces.js";
+import { planHostRegistrations } from "./host-registration.js";
+import { planMissingShards } from "./keyspaces.js";
 import { NO_MEMORY } from "./memory.js";
 import { type Backlog, backlogWaits } from "./repair/backlog.js";
-import { commit } from "./repair/host-requests.js";
-import { listQueue, openQueued, repairsMaxOf } from "./repair/repair-queue.js";
+import { buildCommitAction } from "./repair/host-requests.js";
+import { buildRepairQueue, openQueuedOperations, repairsMaxOf } from "./repair/repair-queue.js";
 import { ShardChecks } from "./shard-checks.js";
-import type { ShardPass } from "./shard-rules.js";
+import type { ShardCheckResult } from "./shard-rules.js";
 import { growKeyspaces } from "./split/growth.js";
-import type { NotDone, Plan, PlannedAction, PlanView, ShardStatus } from "./types.js";
-import { finding, type ReliefObstacle, type Wait } from "./waits.js";
+import type { Plan, PlannedAction, PlanView, ShardStatus, WaitsForShard } from "./types.js";
+import { createFindingNote, type ReliefObstacle, type Wait } from "./waits.js";
 
 const CONFIRM_BATCH = 64;
 
 export function plan(view: PlanView, nowMs: number, seed: number): Plan {
-  return atOnce(planSliced(view, nowMs, seed));
+  return runAllSteps(planIncrementally(view, nowMs, seed));
 }
 
 /** Plans only the commands that record what hosts report about themselves. It checks no shard. */
-export function planHosts(view: PlanView): PlannedAction[] {
-  return registrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
+export function planHostRecordUpdates(view: PlanView): PlannedAction[] {
+  return planHostRegistrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
 }
 
 /** Like `plan`, but as a generator that yields between small steps, so that the caller can let the event loop run. */
-export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced<Plan> {
+export function* planIncrementally(view: PlanView, nowMs: number, seed: number): SteppedComputation<Plan> {
   const { detector, db } = view;
   const living = db.shards.size - db.tombstones;
   if (!detector.connected) {
@@ -57,35 +57,35 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
     return { ...nothing, notDone, coverage: { led: 0, shards: living } };
   }
   const ctx = new PlanContext(view, nowMs, seed);
-  const notDone: NotDone[] = ctx.restraints.map(ofPlanner);
+  const notDone: WaitsForShard[] = ctx.restraints.map(ofPlanner);
   const checks = new ShardChecks(ctx);
   yield* checks.checkAll();
   const { passes, statuses, tombstones } = checks;
   // The following functions iterate over all hosts, so yield before each of them.
   yield;
-  const news = [...registrations(ctx), ...replicaIds(view)];
+  const news = [...planHostRegistrations(ctx), ...replicaIds(view)];
   yield;
-  const queue = listQueue(ctx, checks);
+  const queue = buildRepairQueue(ctx, checks);
   const opened: PlannedAction[] = [];
   const backlog: Backlog = { inAll: 0, perHost: 0 };
   // If hosts report replica ids above the id counter, open nothing until the counter has been raised. Otherwise an id
   // could be assigned twice.
   if (replicaIds(view).length === 0) {
-    opened.push(...(yield* openQueued(ctx, checks, queue, backlog)));
+    opened.push(...(yield* openQueuedOperations(ctx, checks, queue, backlog)));
     notDone.push(...backlogWaits(ctx, backlog, repairsMaxOf(view)).map(ofPlanner));
-    for (const more of [yield* missingShards(ctx), growKeyspaces(ctx)]) {
+    for (const more of [yield* planMissingShards(ctx), growKeyspaces(ctx)]) {
       opened.push(...more.actions);
       notDone.push(...more.waits.map(ofPlanner));
     }
   }
   const ordered = transferRequestedLeaders(ctx);
   notDone.push(...ordered.notDone);
-  const leaving = ctx.mayPlan ? yield* leaveSlowHosts(ctx) : [];
+  const leaving = ctx.mayPlan ? yield* moveLeadersOffSlowHosts(ctx) : [];
   yield;
-  const { actions: relieving, unrelieved } = yield* relieve(ctx, backlog.inAll + backlog.perHost > 0);
+  const { actions: relieving, unrelieved } = yield* moveReplicasOffFullHosts(ctx, backlog.inAll + backlog.perHost > 0);
   notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
-  const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
+  const followed = replicaIds(view).length > 0 ? [] : yield* followPlannerModule(ctx, statuses);
   const leaders = yield* balanceLeaders(ctx);
   // Only repairs that run or are queued behind a limit delay balancing. A repair that finds no host, or that waits for
   // its next attempt, cannot advance anyway.
@@ -115,7 +115,11 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Sliced
 }
 
 /** Builds the plan's statuses, counts and memory at the end of a pass, and adds the shards' waits to `notDone`. */
-function* summarize(ctx: PlanContext, checks: ShardChecks, notDone: NotDone[]): Sliced<Omit<Plan, "actions">> {
+function* summarize(
+  ctx: PlanContext,
+  checks: ShardChecks,
+  notDone: WaitsForShard[],
+): SteppedComputation<Omit<Plan, "actions">> {
   const { db } = ctx.view;
   const shards = yield* inOrder(checks.statuses, db.nextShardId);
   let unavailableShards = 0;
@@ -131,16 +135,20 @@ function* summarize(ctx: PlanContext, checks: ShardChecks, notDone: NotDone[]): 
   return { notDone, shards, ...counts, open, waiting, coverage, memory: ctx.memory.finish() };
 }
 
-function ofPlanner(wait: Wait): NotDone {
+function ofPlanner(wait: Wait): WaitsForShard {
   return { shardId: 0, waits: [wait] };
 }
 
 function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, readonly ReliefObstacle[]>): Wait[] {
   const isolated = [...view.detector.hosts.values()].filter(({ state }) => state === "Isolated");
   return [
-    ...[...slow.hosts].map(([hostId, why]) => finding("slowHost", `moving leaders off slow host ${hostId}: ${why}`)),
-    ...isolated.map(({ hostId, reason }) => finding("isolatedHost", `host ${hostId} gets no replicas: ${reason}`)),
-    ...(slow.tooMany === "" ? [] : [finding("slowHost", slow.tooMany)]),
+    ...[...slow.hosts].map(([hostId, why]) =>
+      createFindingNote("slowHost", `moving leaders off slow host ${hostId}: ${why}`),
+    ),
+    ...isolated.map(({ hostId, reason }) =>
+      createFindingNote("isolatedHost", `host ${hostId} gets no replicas: ${reason}`),
+    ),
+    ...(slow.tooMany === "" ? [] : [createFindingNote("slowHost", slow.tooMany)]),
     ...[...unrelieved].map(([hostId, obstacles]): Wait => ({ kind: "relief", hostId, obstacles })),
   ];
 }
@@ -160,7 +168,10 @@ const SORTED_AT_ONCE_MAX = 4_096;
  * Sorts the statuses by shard id. While a new leading master waits for reports, nearly all shards have a status. A
  * single sort would then block the event loop, so the ids are scanned in small steps instead.
  */
-function* inOrder(statuses: ReadonlyMap<ShardId, ShardStatus>, nextShardId: ShardId): Sliced<ShardStatus[]> {
+function* inOrder(
+  statuses: ReadonlyMap<ShardId, ShardStatus>,
+  nextShardId: ShardId,
+): SteppedComputation<ShardStatus[]> {
   if (statuses.size < SORTED_AT_ONCE_MAX) return [...statuses.values()].sort((a, b) => a.shardId - b.shardId);
   const ordered: ShardStatus[] = [];
   for (let shardId = 0; shardId < nextShardId; shardId++) {
@@ -181,20 +192,20 @@ function isWatching(action: PlannedAction): boolean {
 function replicaIds(view: PlanView): PlannedAction[] {
   const highest = view.reports.highestReplicaId;
   if (highest < view.db.nextReplicaId || !isReplicaId(highest)) return [];
-  return [commit(0, { kind: "observeReplicaIds", highest }, `replica id ${highest} was reported`)];
+  return [buildCommitAction(0, { kind: "observeReplicaIds", highest }, `replica id ${highest} was reported`)];
 }
 
-function confirms(ctx: PlanContext, passes: readonly ShardPass[]): PlannedAction[] {
+function confirms(ctx: PlanContext, passes: readonly ShardCheckResult[]): PlannedAction[] {
   const entries = passes.map((p) => p.confirm).filter((e): e is ConfirmEntry => e !== undefined);
   const actions: PlannedAction[] = [];
   for (let at = 0; at < entries.length; at += CONFIRM_BATCH) {
     const batch = entries.slice(at, at + CONFIRM_BATCH);
     const command: Command = { kind: "confirmMembership", entries: batch, atMs: ctx.view.wallClockMs };
-    actions.push(commit(batch[0]?.shardId ?? 0, command, "leaders report a newer membership"));
+    actions.push(buildCommitAction(batch[0]?.shardId ?? 0, command, "leaders report a newer membership"));
   }
   return actions;
 }
 
-function byMargin(passes: readonly ShardPass[]): ShardPass[] {
+function byMargin(passes: readonly ShardCheckResult[]): ShardCheckResult[] {
   return [...passes].sort((a, b) => a.status.margin - b.status.margin || a.shard.shardId - b.shard.shardId);
 }

@@ -5,7 +5,7 @@ import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard, type PlannedAction, type PlanView, plan } from "./index.js";
 import type { MemberFacts } from "./member-facts.js";
-import { guardStep, type MembershipStep } from "./repair/quorum-guard.js";
+import { checkQuorumForStep, type MembershipStep } from "./repair/quorum-guard.js";
 import { type ShardFacts, shardFacts } from "./shard-facts.js";
 import { waitsText } from "./wait-text.js";
 
@@ -83,7 +83,7 @@ test("M1: the guard allows a step exactly if live voters are a quorum before and
         const facts = guardFacts(voters, live, true);
         const [votersAfter, liveAfter] = after(voters, live);
         const quorate = (v: number, l: number): boolean => v > 0 && l >= Math.floor(v / 2) + 1;
-        const allowed = guardStep(facts, step) === undefined;
+        const allowed = checkQuorumForStep(facts, step) === undefined;
         const expected = quorate(voters, live) && quorate(votersAfter, liveAfter);
         assert.equal(allowed, expected, `${step.kind} with ${live} of ${voters} live`);
       }
@@ -91,8 +91,8 @@ test("M1: the guard allows a step exactly if live voters are a quorum before and
   }
 });
 
-function guardText(...args: Parameters<typeof guardStep>): string {
-  const wait = guardStep(...args);
+function guardText(...args: Parameters<typeof checkQuorumForStep>): string {
+  const wait = checkQuorumForStep(...args);
   return wait === undefined ? "" : waitsText([wait]);
 }
 

@@ -8,15 +8,15 @@
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */
-import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
 import { matchesSpec } from "./matches-spec.js";
-import { passShard, type ShardPass } from "./shard-rules.js";
-import type { PlanView, QueuePlace, ShardStatus, WaitingShard } from "./types.js";
+import { applyShardRules, type ShardCheckResult } from "./shard-rules.js";
+import type { PlanView, RepairQueueEntry, ShardStatus, WaitingShard } from "./types.js";
 import type { Wait } from "./waits.js";
 
 /**
@@ -38,7 +38,7 @@ const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transfe
 export class ShardChecks {
   readonly tombstones: TombstoneCollector;
   /** The checked shards that need an action. */
-  readonly passes: ShardPass[] = [];
+  readonly passes: ShardCheckResult[] = [];
   readonly statuses = new Map<ShardId, ShardStatus>();
   readonly waiting = new Map<ShardId, WaitingShard>();
   /** The numbers of existing shards that are not healthy, and of those without a known leader. */
@@ -53,7 +53,7 @@ export class ShardChecks {
     this.tombstones = new TombstoneCollector(ctx);
   }
 
-  *checkAll(): Sliced<void> {
+  *checkAll(): SteppedComputation<void> {
     const { view, nowMs, mayPlan } = this.#ctx;
     for (const shard of recordsToCheck(view)) {
       yield;
@@ -74,7 +74,7 @@ export class ShardChecks {
   }
 
   /** Checks a shard that `checkAll` has skipped. */
-  checkSkipped(shardId: ShardId): ShardPass | undefined {
+  checkSkipped(shardId: ShardId): ShardCheckResult | undefined {
     if (this.statuses.get(shardId)?.health !== "healthy") this.unhealthy -= 1;
     for (const byShard of [this.#skipped, this.waiting, this.statuses]) byShard.delete(shardId);
     const shard = this.#ctx.view.db.shards.get(shardId);
@@ -82,7 +82,7 @@ export class ShardChecks {
   }
 
   /** Lets later passes skip the shard, unless it needs an action besides waiting. `place` is its repair queue entry. */
-  noteWaiting(pass: ShardPass, place?: QueuePlace): void {
+  noteWaiting(pass: ShardCheckResult, place?: RepairQueueEntry): void {
     const { shardId, operationId } = pass.shard;
     const status = this.statuses.get(shardId);
     if (status === undefined || !this.#ctx.mayPlan || pass.facts?.leader === undefined) return;
@@ -105,12 +105,12 @@ export class ShardChecks {
     if (last.status.health !== "healthy") this.unhealthy += 1;
   }
 
-  #check(shard: ShardRecord): ShardPass | undefined {
+  #check(shard: ShardRecord): ShardCheckResult | undefined {
     const ctx = this.#ctx;
     const { shardId, tombstone } = shard;
     if (matchesSpec(ctx, shard)) return undefined;
     this.tombstones.see(shard);
-    const pass = passShard(ctx, shard);
+    const pass = applyShardRules(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
     // `leaderless` measures missing reports. A shard that never had a leader is no sign of them, so it does not count.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
@@ -151,7 +151,7 @@ function* recordsToCheck({ shardsToCheck, db }: PlanView): Generator<ShardRecord
   }
 }
 
-function isIdle({ status }: ShardPass): boolean {
+function isIdle({ status }: ShardCheckResult): boolean {
   const { health, doing, waits } = status;
   return (health === "healthy" || health === "deleted") && doing === "" && waits.length === 0;
 }
@@ -160,16 +160,16 @@ function isIdle({ status }: ShardPass): boolean {
  * True if the shard need not be checked in the next pass: it needs no action, waits for nothing, and would not be
  * affected by a new host. A deleted shard is checked until its record is removed.
  */
-function isSettled(ctx: PlanContext, pass: ShardPass): boolean {
+function isSettled(ctx: PlanContext, pass: ShardCheckResult): boolean {
   if (!isIdle(pass) || pass.shard.tombstone || isWanting(pass)) return false;
   return ctx.rules(pass.shard.spec).cover.length === 0;
 }
 
-function isWanting(pass: ShardPass): boolean {
+function isWanting(pass: ShardCheckResult): boolean {
   return pass.wantedOperation !== undefined || hasActions(pass);
 }
 
-function hasActions({ confirm, creates, restarts, continues, leaderMoves, zombies }: ShardPass): boolean {
+function hasActions({ confirm, creates, restarts, continues, leaderMoves, zombies }: ShardCheckResult): boolean {
   return (
     confirm !== undefined ||
     creates.length + restarts.length + continues.length + leaderMoves.length + zombies.length > 0

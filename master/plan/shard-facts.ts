@@ -106,13 +106,13 @@ function sameMembers(a: Membership, b: Membership): boolean {
   return same(a.voters, b.voters) && same(a.nonVotings, b.nonVotings) && same(a.witnesses, b.witnesses);
 }
 
-export interface Held {
+export interface ShardWithMembers {
   readonly shard: ShardRecord;
   readonly members: readonly Pick<MemberFacts, "hostId">[];
 }
 
 /** Returns all hosts that run, store or should have a replica of the shard. None of them can take a second replica. */
-export function hostsHolding(ctx: PlanContext, { shard, members }: Held): Set<HostId> {
+export function hostsWithReplicaOf(ctx: PlanContext, { shard, members }: ShardWithMembers): Set<HostId> {
   const hosts = new Set<HostId>(members.map((m) => m.hostId));
   for (const seen of ctx.view.reports.replicasOf(shard.shardId)) hosts.add(seen.hostId);
   return hosts;
@@ -122,6 +122,6 @@ export function hostsHolding(ctx: PlanContext, { shard, members }: Held): Set<Ho
  * Returns the hosts of the voters and witnesses that are neither lost nor `leaving`. A new member should avoid their
  * machines and zones.
  */
-export function stayingHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
+export function remainingVoterHosts({ voters, witnesses }: ShardFacts, leaving?: MemberFacts): HostId[] {
   return [...voters, ...witnesses].filter((m) => m !== leaving && !m.lost).map((m) => m.hostId);
 }

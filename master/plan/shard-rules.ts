@@ -7,27 +7,27 @@
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type ConfirmEntry, isRestoring, type Operation, type ShardRecord } from "../db/index.js";
-import { leaderMoves } from "./balance/leader-transfers.js";
+import { planLeaderEvacuation } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
-import { type Housekeeping, NO_HOUSEKEEPING, restarts, zombies } from "./housekeeping.js";
-import { filterText, fits, labelOf } from "./placement/placement-rules.js";
+import { type Housekeeping, NO_HOUSEKEEPING, planReplicaRestarts, planZombieRemovals } from "./housekeeping.js";
+import { filterText, labelOf, matchesHostFilters } from "./placement/placement-rules.js";
 import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
-import { lagText, noteUnreached } from "./repair/lagging.js";
-import { nothing, type Outcome, type WantedOperation } from "./repair/operation-outcome.js";
+import { lagText, recordBrokenLinks } from "./repair/lagging.js";
+import { IDLE_OUTCOME, type OperationOutcome, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
-import { quarantineStops } from "./repair/quarantine.js";
-import { decide, removeLeftoverNonVoter } from "./repair/repair.js";
+import { stopQuarantinedReplicas } from "./repair/quarantine.js";
+import { decideRepair, removeLeftoverNonVoter } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
-import { graceWaits, isLeaderStalled, troubleLines } from "./repair/stalled.js";
+import { describeApplyTroubles, isLeaderStalled, replacementGraceWaits } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-facts.js";
 import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { hasLeader, type ShardVerdict } from "./verdict.js";
-import { finding, NO_WAITS, type Wait } from "./waits.js";
+import { createFindingNote, NO_WAITS, type Wait } from "./waits.js";
 
-export interface ShardPass {
+export interface ShardCheckResult {
   readonly shard: ShardRecord;
   readonly facts: ShardFacts | undefined;
   readonly status: ShardStatus;
@@ -43,18 +43,18 @@ export interface ShardPass {
 
 // Every shard passes through this code, so speed matters. In Node 20, adding a key after a spread takes microseconds,
 // whereas adding it before the spread, or replacing an existing key, costs next to nothing.
-interface Step extends Outcome {
+interface Step extends OperationOutcome {
   readonly wantedOperation: WantedOperation | undefined;
 }
 
-const IDLE: Step = { ...nothing, wantedOperation: undefined };
+const IDLE: Step = { ...IDLE_OUTCOME, wantedOperation: undefined };
 const CONFIRM_FIRST = idle({ kind: "recordingMembers" });
 
 function idle(wait: Wait): Step {
   return { ...IDLE, waiting: [wait] };
 }
 
-const NOTHING: Omit<ShardPass, "shard" | "status"> = {
+const NOTHING: Omit<ShardCheckResult, "shard" | "status"> = {
   facts: undefined,
   confirm: undefined,
   creates: [],
@@ -65,7 +65,7 @@ const NOTHING: Omit<ShardPass, "shard" | "status"> = {
   wantedOperation: undefined,
 };
 
-export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
+export function applyShardRules(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const pass = passMembers(ctx, shard);
   const split = shard.tombstone ? undefined : continueSplit(ctx, shard, pass.facts);
   if (split === undefined) return pass;
@@ -74,29 +74,29 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
   return { ...pass, status, continues: [...split.actions, ...pass.continues] };
 }
 
-function passMembers(ctx: PlanContext, shard: ShardRecord): ShardPass {
+function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const { detector } = ctx.view;
-  const restarting = detector.mayRestart ? restarts(ctx, shard) : NO_HOUSEKEEPING;
-  const clearing = ctx.mayPlan ? zombies(ctx, shard) : NO_HOUSEKEEPING;
+  const restarting = detector.mayRestart ? planReplicaRestarts(ctx, shard) : NO_HOUSEKEEPING;
+  const clearing = ctx.mayPlan ? planZombieRemovals(ctx, shard) : NO_HOUSEKEEPING;
   if (shard.tombstone) return passTombstone(ctx, shard, clearing);
   if (isUnreported(ctx, shard)) return passUnreported(ctx, shard, restarting);
   const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
   const confirm = toConfirm(ctx, shard, facts);
   const step: Step = confirm === undefined ? stepOf(ctx, shard, facts) : CONFIRM_FIRST;
-  const handing = ctx.mayPlan && facts !== undefined ? leaderMoves(ctx, facts) : NO_HOUSEKEEPING;
-  const stopping = ctx.mayPlan && facts !== undefined ? quarantineStops(ctx, facts) : NO_HOUSEKEEPING;
+  const handing = ctx.mayPlan && facts !== undefined ? planLeaderEvacuation(ctx, facts) : NO_HOUSEKEEPING;
+  const stopping = ctx.mayPlan && facts !== undefined ? stopQuarantinedReplicas(ctx, facts) : NO_HOUSEKEEPING;
   const isCreate = ctx.view.db.operations.get(shard.operationId)?.kind === "create";
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
-  const stalls = troubleLines(facts);
-  const waits = stalls.map((line) => finding("trouble", line));
-  waits.push(...graceWaits(ctx, facts), ...step.waiting);
+  const stalls = describeApplyTroubles(facts);
+  const waits = stalls.map((line) => createFindingNote("trouble", line));
+  waits.push(...replacementGraceWaits(ctx, facts), ...step.waiting);
   for (const { waiting } of rest) waits.push(...waiting);
   const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : lagText(ctx, facts)];
-  if (refusal !== "") waits.push(finding("refusal", `it refuses writes: ${refusal}`));
-  if (lag !== "") waits.push(finding("lag", lag));
+  if (refusal !== "") waits.push(createFindingNote("refusal", `it refuses writes: ${refusal}`));
+  if (lag !== "") waits.push(createFindingNote("lag", lag));
   waits.push(...notLive(facts), ...findViolatedRules(ctx, facts));
-  if (facts !== undefined) noteUnreached(ctx, facts);
+  if (facts !== undefined) recordBrokenLinks(ctx, facts);
   const health = healthOf(isRecordingMove(facts) ? shardFacts(ctx, shard, facts.toConfirm) : facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
@@ -139,7 +139,11 @@ function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolea
 /**
  * The minimal check for a shard whose reports are incomplete. Its only action is to restart stopped replicas in place.
  */
-function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, waiting }: Housekeeping): ShardPass {
+function passUnreported(
+  ctx: PlanContext,
+  shard: ShardRecord,
+  { actions, doing, waiting }: Housekeeping,
+): ShardCheckResult {
   const isLed = hasLeader(ctx, shard);
   const status: ShardStatus = {
     shardId: shard.shardId,
@@ -152,7 +156,7 @@ function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, 
   return { shard, status, ...NOTHING, restarts: actions };
 }
 
-function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeeping): ShardPass {
+function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeeping): ShardCheckResult {
   const left = ctx.view.reports.replicasOf(shard.shardId).length > 0;
   const health: ShardHealth = left ? "deleting" : "deleted";
   const doing = clearing.doing.join("; ");
@@ -198,12 +202,12 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (isLeaderStalled(facts)) return idle({ kind: "leaderStill" });
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
   if (facts.leader === undefined) return idle(leaderWait(facts.verdict));
-  const decision = decide(ctx, facts);
+  const decision = decideRepair(ctx, facts);
   if (hold !== undefined) {
     const clearing = removeLeftoverNonVoter(facts);
     if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
     const wanted =
-      "wantedOperation" in decision ? [finding("wanted", decision.wantedOperation.reason)] : decision.waiting;
+      "wantedOperation" in decision ? [createFindingNote("wanted", decision.wantedOperation.reason)] : decision.waiting;
     return { ...IDLE, waiting: [...wanted, hold] };
   }
   if ("wantedOperation" in decision) return { ...IDLE, wantedOperation: decision.wantedOperation };
@@ -269,7 +273,7 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
   for (const { replicaId, hostId } of facts.voters) {
     const host = ctx.view.db.hosts.get(hostId);
     if (host === undefined) continue;
-    if (!fits(host, voters)) texts.push(`voter ${replicaId} is on a host without ${filterText(voters)}`);
+    if (!matchesHostFilters(host, voters)) texts.push(`voter ${replicaId} is on a host without ${filterText(voters)}`);
     for (const { key } of vary) {
       const value = labelOf(host, key);
       const where = value === undefined ? `hosts without ${key}` : `${key}=${value}`;
@@ -279,10 +283,10 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
     }
   }
   const leads = ctx.view.db.hosts.get(facts.leader?.hostId ?? "");
-  if (leader !== undefined && leads !== undefined && !fits(leads, leader)) {
+  if (leader !== undefined && leads !== undefined && !matchesHostFilters(leads, leader)) {
     texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${filterText(leader)}`);
   }
-  return texts.map((text) => finding("rule", `rule violated: ${text}`));
+  return texts.map((text) => createFindingNote("rule", `rule violated: ${text}`));
 }
 
 /**

@@ -79,7 +79,7 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
 }
 
 /** The latest result of the planner module, in which an operator implements a custom placement policy. */
-export interface PlannerAnswer {
+export interface PlannerModuleResult {
   /** The placements that the module wants, at most one for each shard. */
   readonly placements: readonly ShardPlacement[];
   /** Why the module gave no valid answer; empty if its answer was valid. */
@@ -95,7 +95,9 @@ export interface PlanView {
   readonly masterLineage: number;
   readonly masterTerm: Term;
   readonly memory: PlanMemory;
-  /** The shards to check (see dirty-shards.ts), sorted by `compareInTable`. If undefined, all shards are checked. */
+  /**
+   * The shards to check (see dirty-shards.ts), sorted by `compareByTableOrder`. If undefined, all shards are checked.
+   */
   readonly shardsToCheck?: readonly ShardId[] | undefined;
   /** `Plan.waiting` of the last plan. It must be passed with `shardsToCheck`, which leaves these shards out. */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
@@ -118,10 +120,10 @@ export interface PlanView {
    * none.
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
-  readonly planner?: PlannerAnswer | undefined;
+  readonly planner?: PlannerModuleResult | undefined;
   /**
    * The shards whose voters are not spread well enough, each with the label that too many of them share (see
-   * `SpreadWatch.crowded`). Default: none.
+   * `VoterSpreadTracker.crowded`). Default: none.
    */
   readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
   /** The size of a jump of the hosts' clocks that the time of objects has not followed yet. Default 0. */
@@ -165,7 +167,7 @@ export type ShardHealth =
  * A leadership transfer that the masters request through the API port of the leader's host, `hostId`, instead of over
  * NATS. `replicaId` is the new leader.
  */
-export interface ApiTransfer {
+export interface ApiLeaderTransfer {
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
 }
@@ -189,13 +191,13 @@ export interface ShardStatus {
   /** Describes a new member that is not catching up with the log; otherwise empty. It is part of `waits`, too. */
   readonly lag?: string;
   /** Set if the leadership must move because the leader's host is cut off from NATS (repair/cut-off-leaders.ts). */
-  readonly apiTransfer?: ApiTransfer | undefined;
+  readonly apiTransfer?: ApiLeaderTransfer | undefined;
   /** Set if the shard needs another replica, and the hosts that could take it lack these resources. */
   readonly lacks?: readonly ResourceName[];
 }
 
 /** The entry in the repair queue of a shard that needs an operation, but has not been able to open it yet. */
-export interface QueuePlace {
+export interface RepairQueueEntry {
   readonly sinceMs: number;
   /**
    * The hosts that would take the replica if they were below their limit of incoming repairs. Undefined if no placement
@@ -209,24 +211,24 @@ export interface WaitingShard {
   readonly status: ShardStatus;
   readonly checkedMs: number;
   /** The shard's entry in the repair queue; undefined if the shard needs no operation. */
-  readonly place: QueuePlace | undefined;
+  readonly place: RepairQueueEntry | undefined;
 }
 
 /** Why an action is not taken. A `shardId` of 0 means that the waits concern the whole deployment. */
-export interface NotDone {
+export interface WaitsForShard {
   readonly shardId: ShardId;
   readonly waits: readonly Wait[];
 }
 
 /** A line about a shard in the answer to an admin request. */
-export interface Reason {
+export interface ShardExplanationLine {
   readonly shardId: ShardId;
   readonly text: string;
 }
 
 export interface Plan {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly NotDone[];
+  readonly notDone: readonly WaitsForShard[];
   /** All shards that are not healthy. */
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;

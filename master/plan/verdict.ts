@@ -18,7 +18,7 @@ import type { ShardRecord } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import type { MemberCondition } from "./member-condition.js";
-import { obeysHeap } from "./placement/resources.js";
+import { refusesWritesOnFullHeap } from "./placement/resources.js";
 
 /** Matches the host versions (0.0 to 0.6) whose replicas do not report that they refuse writes. */
 const NO_REFUSALS = /^0\.[0-6](\.|$)/;
@@ -118,7 +118,7 @@ function guessedRefusal(
   if (fullHosts.get(hostId)?.diskFull === true)
     return { accepts: "nothing", cause: "disk", peerId: "", takesEntries: false };
   const peer = members.find((member) => member.role !== "witness" && fullHosts.get(member.hostId)?.heapFull === true);
-  if (peer === undefined || !obeysHeap(row)) return undefined;
+  if (peer === undefined || !refusesWritesOnFullHeap(row)) return undefined;
   return { accepts: "deletions", cause: "heap", peerId: peer.hostId, takesEntries: true };
 }
 
@@ -131,7 +131,7 @@ export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
  * Returns the member's state as its silent host gave it in the answer to an API probe. Undefined unless the host has
  * answered, has the member's data, and runs the member.
  */
-export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
+export function replicaFromApiProbe(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
   const { replicaId, hostId } = member;
   const apiProbe = ctx.host(hostId)?.apiProbe;
   if (apiProbe?.kind !== "answered") return undefined;
@@ -145,7 +145,11 @@ export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Pl
  * following a dead leader after an election timeout, so this proves that the member runs, even if its host cannot be
  * probed.
  */
-export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Placed): boolean {
+export function isFollowedByReportingVoter(
+  ctx: PlanContext,
+  { shardId }: ShardRecord,
+  { replicaId, hostId }: Placed,
+): boolean {
   if (ctx.host(hostId)?.apiProbe === undefined) return false;
   return ctx.current
     .replicasOf(shardId)
@@ -159,7 +163,8 @@ export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replica
 function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined {
   for (const [replicaId, hostId] of shard.confirmed?.voters ?? []) {
     const member = { replicaId, hostId };
-    if (answeredReplica(ctx, shard, member)?.isLeader === true || isFollowed(ctx, shard, member)) return hostId;
+    if (replicaFromApiProbe(ctx, shard, member)?.isLeader === true || isFollowedByReportingVoter(ctx, shard, member))
+      return hostId;
   }
   return lastLeader(ctx, shard.shardId) ?? newLeader(ctx, shard);
 }
@@ -221,14 +226,15 @@ function mayVote(m: Member): boolean {
 function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): Certainty {
   const voting = members.filter(({ role }) => role !== "nonVoting");
   if (voting.filter(mayVote).length >= quorum) return "confirmed";
-  if (voting.some((member) => member.role === "voter" && isFollowed(ctx, shard, member))) return "presumed";
+  if (voting.some((member) => member.role === "voter" && isFollowedByReportingVoter(ctx, shard, member)))
+    return "presumed";
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
     // A leader that is cut off reports its members as unreachable, although they may have elected another leader.
-    if (member.condition === "down") return answeredReplica(ctx, shard, member) !== undefined;
+    if (member.condition === "down") return replicaFromApiProbe(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
     if (ctx.host(member.hostId)?.apiProbe?.kind === "pending") return true;
-    if (answeredReplica(ctx, shard, member) !== undefined) return true;
+    if (replicaFromApiProbe(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
     // An overdue report together with a missing leader is evidence that the member has failed. It is no such evidence

@@ -3,31 +3,31 @@
  * notes in the history of an operation. No rule of the planner depends on them.
  */
 
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import { durationText, spanText } from "../../shared/text/duration.js";
-import { copyLeftMs, copyText } from "../../shared/text/size-text.js";
+import { transferProgressText, transferTimeLeftMs } from "../../shared/text/size-text.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { tooSmallText } from "./placement/capacity.js";
 import { PAUSE_MS_MAX, secondsText } from "./split/pause.js";
 import type {
   BalanceObstacle,
-  GuardObstacle,
+  BlockedPlannerModuleStep,
   HostObstacle,
   HostShortage,
-  InitialState,
+  InitialMemberState,
   LeaderBalanceObstacle,
   LeaderlessHostCause,
-  LeadObstacle,
-  ModuleStep,
+  LeaderTransferObstacle,
   MoveObstacle,
+  QuorumGuardObstacle,
   ReliefObstacle,
   ReplicaBalanceObstacle,
   SplitObstacle,
   SplitPreparation,
   UnknownSplit,
   Wait,
-  ZombieDoubt,
+  ZombieKeptReason,
 } from "./waits.js";
 
 const NAMED_HOSTS_MAX = 8;
@@ -83,13 +83,13 @@ const WAITS: Texts<Wait> = {
       leftMs === undefined
         ? "an estimate follows when the first repair has finished"
         : `at the recent pace all are done in about ${roughly(leftMs)}`;
-    return `${counted(count, "repair waits", "repairs wait")} for ${what}; ${time}`;
+    return `${pluralize(count, "repair waits", "repairs wait")} for ${what}; ${time}`;
   },
   missingShards: ({ keyspace, shortage }) => `keyspace ${keyspace} lacks shards: ${shortageText(shortage)}`,
   growth: ({ keyspace, reason, obstacle }) =>
     `keyspace ${keyspace} is not split although ${reason}: ${splitObstacleText(obstacle)}`,
   relief: ({ hostId, obstacles }) =>
-    `host ${hostId} is low on disk space or heap, and keeps its replicas: ${reliefText(obstacles)}`,
+    `host ${hostId} is low on disk space or heap, and keeps its replicas: ${reliefObstaclesText(obstacles)}`,
   balancing: ({ obstacle }) => balanceText(obstacle),
   unevenLeaders: ({ shards, most, fewest, obstacles }) => {
     const counts = `${most.hostId} leads ${most.count}, ${fewest.hostId} leads ${fewest.count}`;
@@ -137,7 +137,7 @@ const WAITS: Texts<Wait> = {
   crashesFollow: ({ hostIds }) =>
     `the shard seems to crash its hosts (${namesOf(hostIds)}), so it gets no new replica until they are steady: read their logs and correct the app, or use shard move`,
   retryDelay: ({ operationId, reason }) => `trying again later, operation ${operationId} failed: ${reason}`,
-  repairLimit: ({ max }) => `waits: ${counted(max, "repair is", "repairs are")} in progress`,
+  repairLimit: ({ max }) => `waits: ${pluralize(max, "repair is", "repairs are")} in progress`,
   noHost: ({ rejected }) => {
     const list = rejected.map(({ obstacle, hosts }) => `${hosts} ${hostObstacleText(obstacle)}`).sort();
     return `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
@@ -162,7 +162,7 @@ const WAITS: Texts<Wait> = {
   copy: ({ hostId, match, commit, copy }) =>
     copy === undefined
       ? `copying to ${hostId}: ${match} of ${commit} log entries`
-      : `copying to ${hostId}: ${copyText(copy.sentBytes, copy.totalBytes, copyLeftMs(copy))}`,
+      : `copying to ${hostId}: ${transferProgressText(copy.sentBytes, copy.totalBytes, transferTimeLeftMs(copy))}`,
   newcomerBehind: ({ replicaId }) => `the new replica ${replicaId} is down or has not caught up`,
   newcomerNotApplied: ({ replicaId, index }) => `the new replica ${replicaId} has not applied entry ${index} yet`,
   oldVoterUnheard: ({ replicaId, hostId }) => `checking whether replica ${replicaId} on ${hostId} still runs`,
@@ -193,7 +193,7 @@ const NO_LEADER = {
   step: "no leader",
 };
 
-const ZOMBIE_DOUBTS: Readonly<Record<ZombieDoubt, string>> = {
+const ZOMBIE_DOUBTS: Readonly<Record<ZombieKeptReason, string>> = {
   unconfirmed: "the membership is not confirmed yet",
   noLeader: "no leader confirms it",
   leaderUnconfirmed: "its leader's membership is not confirmed yet",
@@ -228,7 +228,7 @@ function roughly(ms: number): string {
 }
 
 export function shortageText({ placed, voters, waits }: HostShortage): string {
-  return `${placed} of ${counted(voters, "voter")} placed; ${waitsText(waits)}`;
+  return `${placed} of ${pluralize(voters, "voter")} placed; ${waitsText(waits)}`;
 }
 
 /** Describes why hosts cannot take a replica. Each text follows a number of hosts, as in "3 not admitted". */
@@ -251,18 +251,18 @@ const hostObstacleText = renderer<HostObstacle>({
   sameLabel: ({ name }) => `with a label ${name} that another voter has`,
 });
 
-const guardText = renderer<GuardObstacle>({
+const guardText = renderer<QuorumGuardObstacle>({
   noLeader: NO_LEADER.membership,
   noLiveVoter: "no live voter would be left",
   lastVoter: "the last voter cannot be removed",
-  noQuorum: ({ live, quorum }) => `${counted(live, "live voter")}, quorum is ${quorum}`,
+  noQuorum: ({ live, quorum }) => `${pluralize(live, "live voter")}, quorum is ${quorum}`,
   notLive: ({ replicaId }) => `replica ${replicaId} is down or has not caught up`,
   votes: ({ replicaId }) => `replica ${replicaId} already votes`,
   noQuorumAfter: ({ live, voters, quorum }) =>
-    `afterwards ${counted(live, "live voter")} of ${voters}, quorum ${quorum}`,
+    `afterwards ${pluralize(live, "live voter")} of ${voters}, quorum ${quorum}`,
 });
 
-const initialText = renderer<InitialState>({
+const initialText = renderer<InitialMemberState>({
   hostRemoved: "the host was removed",
   dataSetLost: "the host lost its data set",
   hostDown: "the host is Down",
@@ -347,7 +347,7 @@ const REPLICA_BALANCE_TEXTS: Readonly<Record<ReplicaBalanceObstacle, string>> = 
   moveLimit: "other shards are about to move",
 };
 
-export function reliefText(obstacles: readonly ReliefObstacle[]): string {
+export function reliefObstaclesText(obstacles: readonly ReliefObstacle[]): string {
   return obstacles.map(reliefObstacleText).join("; ");
 }
 
@@ -372,14 +372,14 @@ export const moveObstacleText = renderer<MoveObstacle>({
   lowRoom: "its disk or heap is nearly full, or would be",
   moveLimit: MOVE_LIMIT,
   lostVoter: ({ replicaId, hostId }) => `replica ${replicaId} on ${hostId} is lost, and is replaced first`,
-  voterCount: ({ voters, wanted }) => `the shard has ${voters} of ${counted(wanted, "voter")}, and is repaired first`,
+  voterCount: ({ voters, wanted }) => `the shard has ${voters} of ${pluralize(wanted, "voter")}, and is repaired first`,
   taken: ({ hostId }) => `${hostId} holds a replica of the shard, or data of a former one`,
   noSlot: ({ hostId }) => `no placement rule allows it on ${hostId}`,
   unfit: ({ hostId, obstacle }) => `${hostId} is ${hostObstacleText(obstacle)}`,
   failed: ({ reason }) => `the last operation failed (${reason})`,
 });
 
-export const leadObstacleText = renderer<LeadObstacle>({
+export const leadObstacleText = renderer<LeaderTransferObstacle>({
   notLive: ({ condition, match }) => (condition === "running" ? `it ${lagText(match)}` : `it is ${condition}`),
   trouble: ({ evidence }) => `it is ${evidence}`,
   slow: ({ evidence }) => `the host is slow (${evidence})`,
@@ -392,9 +392,9 @@ export const leadObstacleText = renderer<LeadObstacle>({
   transferLimit: "the limit of concurrent transfers is reached",
 });
 
-const moduleStepText = renderer<ModuleStep>({
+const moduleStepText = renderer<BlockedPlannerModuleStep>({
   count: ({ wanted, role, members }) =>
-    `${counted(wanted, role, role === "witness" ? "witnesses" : `${role}s`)}: the shard has ${members}`,
+    `${pluralize(wanted, role, role === "witness" ? "witnesses" : `${role}s`)}: the shard has ${members}`,
   move: ({ hostId, obstacle }) => `a replica on ${hostId}: ${moveObstacleText(obstacle)}`,
   lead: ({ hostId, obstacle }) => `the leader on ${hostId}: ${leadObstacleText(obstacle)}`,
 });

@@ -26,10 +26,10 @@ export type Wait = PlannerWait | ShardWait | OperationWait | Finding;
 export const NO_WAITS: readonly Wait[] = [];
 
 /** A condition that stops or limits all changes by the planner, such as a large outage or a paused scheduler. */
-export type Restraint = ModeReason | Case<"observeOnly" | "paused", { reason: string }>;
+export type PlanningRestriction = ModeReason | Case<"observeOnly" | "paused", { reason: string }>;
 
 type PlannerWait =
-  | Restraint
+  | PlanningRestriction
   /** Repairs are queued behind a limit. `max` is the limit that applies now, and `usualMax` is the configured limit. */
   | Case<
       "backlog",
@@ -52,16 +52,19 @@ type PlannerWait =
   | Case<"moduleFailed", { problem: string }>;
 
 export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
-export type Hold = Case<"held", { reason: string }>;
+export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
  * A wait because a membership change would endanger the quorum. `blocked` is the operation that cannot be opened. It is
  * undefined if a step of an open operation waits.
  */
-export type GuardWait = Case<"quorumGuard", { obstacle: GuardObstacle; blocked?: "add" | { remove: ReplicaId } }>;
+export type QuorumGuardWait = Case<
+  "quorumGuard",
+  { obstacle: QuorumGuardObstacle; blocked?: "add" | { remove: ReplicaId } }
+>;
 
 type ShardWait =
-  | Hold
-  | GuardWait
+  | ShardHoldWait
+  | QuorumGuardWait
   | Case<"recordingMembers" | "awaitsRestore" | "quorumLost" | "leaderStill" | "divergedLeader">
   | Case<"noLeader", { at: "creation" | "membership" | "operation" | "step" }>
   | Case<"leaderReport", { hostId: HostId }>
@@ -73,12 +76,12 @@ type ShardWait =
   | Case<"crashesFollow", { hostIds: readonly HostId[] }>
   | Case<"retryDelay", { operationId: number; reason: string }>
   | Case<"repairLimit", { max: number }>
-  | Case<"noHost", { rejected: readonly Rejection[] }>
+  | Case<"noHost", { rejected: readonly HostRejectionCount[] }>
   | Case<"betterHost", { hostId: HostId }>
-  | Case<"zombieKept", Replica & { doubt: ZombieDoubt }>
+  | Case<"zombieKept", Replica & { doubt: ZombieKeptReason }>
   | Case<"noNextLeader" | "transferLimit", { reason: string }>
-  | Case<"leaderRequest", Replica & { obstacle: LeadObstacle }>
-  | Case<"moduleStep", { step: ModuleStep }>;
+  | Case<"leaderRequest", Replica & { obstacle: LeaderTransferObstacle }>
+  | Case<"moduleStep", { step: BlockedPlannerModuleStep }>;
 
 type OperationWait =
   | Case<"requestLimit" | "copyLoading" | "firstElection">
@@ -106,7 +109,7 @@ type Finding = Case<
   { about: "wanted" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
 >;
 
-export function finding(about: Finding["about"], text: string): Wait {
+export function createFindingNote(about: Finding["about"], text: string): Wait {
   return { kind: "finding", about, text };
 }
 
@@ -118,7 +121,7 @@ export type HostObstacle =
   | Case<"noRoom", { name: ResourceName }>
   | Case<"noApp" | "otherRegion" | "filters" | "noLabel" | "sameLabel", { name: string }>;
 
-export interface Rejection {
+export interface HostRejectionCount {
   readonly obstacle: HostObstacle;
   readonly hosts: number;
 }
@@ -130,22 +133,22 @@ export interface HostShortage {
   readonly waits: readonly Wait[];
 }
 
-export type GuardObstacle =
+export type QuorumGuardObstacle =
   | Case<"noLeader" | "noLiveVoter" | "lastVoter">
   | Case<"noQuorum", { live: number; quorum: number }>
   | Case<"notLive" | "votes", { replicaId: ReplicaId }>
   | Case<"noQuorumAfter", { live: number; voters: number; quorum: number }>;
 
-export type ZombieDoubt = "unconfirmed" | "noLeader" | "leaderUnconfirmed" | "memberElsewhere" | "newerMembership";
+export type ZombieKeptReason = "unconfirmed" | "noLeader" | "leaderUnconfirmed" | "memberElsewhere" | "newerMembership";
 
-export type InitialState =
+export type InitialMemberState =
   | Case<"hostRemoved" | "dataSetLost" | "hostDown" | "hostRefused" | "dataGone">
   | Case<"unlisted" | "restarting" | "inContact" | "notStarted">
   | Case<"hostSilent", { state: HostState }>
   | Case<"faulty" | "isolated", { evidence: string }>;
 
 export interface InitialMember extends Replica {
-  readonly state: InitialState;
+  readonly state: InitialMemberState;
 }
 
 export type SplitPreparation =
@@ -159,7 +162,7 @@ export type UnknownSplit =
   | Case<"childMissing", { children: readonly ShardId[]; shardId: ShardId }>;
 
 /** Why balancing must skip a shard: an operator's hold, or a `balance` placement rule. */
-export type HeldBack = Hold | Case<"balanceRule", { balance: "off" | "planner" }>;
+export type BalancingExclusion = ShardHoldWait | Case<"balanceRule", { balance: "off" | "planner" }>;
 
 export type BalanceObstacle =
   | Case<"repairs" | "window" | "hostsMissing" | "hostsFailing">
@@ -189,13 +192,13 @@ export type LeaderlessHostCause = "hostCrashed" | "hostNew" | "diskFull" | "unhe
 export type ReplicaBalanceObstacle = "placement" | "capacity" | "heldBack" | "movedRecently" | "changing" | "moveLimit";
 
 export type ReliefObstacle =
-  | Case<"restrained", { restraint: Restraint }>
-  | Case<"heldBack", { by: HeldBack }>
+  | Case<"restrained", { restraint: PlanningRestriction }>
+  | Case<"heldBack", { by: BalancingExclusion }>
   | Case<"window" | "repairs" | "noPlace" | "unknownShard" | "movedLately" | "notSettled" | "moveLimit">;
 
 /** Why an operator or the planner module cannot move a replica to a host. */
 export type MoveObstacle =
-  | Case<"unsafe", { guard: GuardWait }>
+  | Case<"unsafe", { guard: QuorumGuardWait }>
   | Case<"manualWitness" | "repairs" | "justLeft" | "lowRoom" | "moveLimit">
   | Case<"lostVoter", Replica>
   | Case<"voterCount", { voters: number; wanted: number }>
@@ -207,7 +210,7 @@ export type MoveObstacle =
 export type EvacuationReason = "removed" | "draining" | "in maintenance" | "stopping" | "failing";
 
 /** Why an operator or the planner module cannot make a member the leader. */
-export type LeadObstacle =
+export type LeaderTransferObstacle =
   | Case<"notLive", { condition: MemberCondition; match: number }>
   | Case<"trouble" | "slow", { evidence: string }>
   | Case<"host", { state: EvacuationReason | HostState }>
@@ -215,10 +218,10 @@ export type LeadObstacle =
   | Case<"diskFull" | "noVoter" | "chosenLately" | "justLeft" | "transferLimit">;
 
 /** A step that the operator's custom planner module asks for, with the reason why it is not taken. */
-export type ModuleStep =
+export type BlockedPlannerModuleStep =
   | Case<"count", { role: string; wanted: number; members: number }>
   | Case<"move", { hostId: HostId; obstacle: MoveObstacle }>
-  | Case<"lead", { hostId: HostId; obstacle: LeadObstacle }>;
+  | Case<"lead", { hostId: HostId; obstacle: LeaderTransferObstacle }>;
 
 /** Why a split does not begin. */
 export type SplitObstacle =
@@ -227,7 +230,7 @@ export type SplitObstacle =
   | Case<"noObjects", { app: string }>
   | Case<"shardsMax", { max: number }>
   | Case<"creating" | "oneSlot" | "sizeUnknown", { shardId: ShardId }>
-  | Case<"held", { shardId: ShardId; hold: Hold }>
+  | Case<"held", { shardId: ShardId; hold: ShardHoldWait }>
   | Case<"changing" | "siblingSplit", { shardId: ShardId; operationId: number }>
   | Case<"unhealthy", { shardId: ShardId; health: string; doing: string; waits: readonly Wait[] }>
   | Case<"noRoom", { shardId: ShardId; hostId: HostId; evidence: string }>
@@ -239,8 +242,8 @@ export type SplitObstacle =
    * manually.
    */
   | Case<"longPause" | "oversized", { shardId: ShardId; pauseMs: number }>
-  | Case<"restrained", { restraints: readonly Restraint[] }>
-  | Case<"mode", { restraint: Restraint | undefined }>
+  | Case<"restrained", { restraints: readonly PlanningRestriction[] }>
+  | Case<"mode", { restraint: PlanningRestriction | undefined }>
   | Case<"noLeader", { keyspace: string; firstSlot: number }>
   | Case<"aborted", { failures: number; waitMs: number }>
   | Case<"newHost", { calmMs: number }>

@@ -1,5 +1,5 @@
 /** Names the hosts that keep failing although they report, for `status`, the dashboard and the metrics. */
-import { explainBadTargets, type PlanView } from "../plan/index.js";
+import { explainFailedTargetHosts, type PlanView } from "../plan/index.js";
 
 const NAMED_MAX = 5;
 
@@ -15,7 +15,9 @@ export function hostFaults(view: PlanView): HostFaults {
   const hosts = [...view.detector.hosts.values()].filter(({ state }) => state !== "Removed");
   const failing = hosts.filter(({ fails }) => fails);
   const others = hosts.filter(({ fails, isUnsteady, state }) => !fails && (isUnsteady || state === "Failing"));
-  const badTargets = [...explainBadTargets(view)].filter(([hostId]) => view.db.hosts.get(hostId)?.removed === false);
+  const badTargets = [...explainFailedTargetHosts(view)].filter(
+    ([hostId]) => view.db.hosts.get(hostId)?.removed === false,
+  );
   const lines = [
     ...[...failing, ...others].map(({ hostId, reason }) => `host ${hostId}: ${reason}`),
     ...badTargets.map(([hostId, note]) => `host ${hostId} is avoided, because a copy to it has failed: ${note}`),

@@ -3,22 +3,22 @@
  * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
  */
 
-import type { Sliced } from "../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { spanText } from "../../shared/text/duration.js";
 import {
-  AHEAD_RATE,
+  AHEAD_CLOCK_RATE,
   addRuns,
+  emptyRunCounts,
   type FailingCounts,
   type KeyspaceReport,
   type KeyspaceSummary,
   type MethodName,
-  noRuns,
   RUN_OUTCOMES,
   type RunCounts,
   SHARD_BUDGETS,
 } from "../../shared/types/object-reports.js";
 import type { KeyspaceRecord } from "../db/index.js";
-import { CurrentReports, STEP_WAIT_MS } from "../detect/index.js";
+import { CLOCK_JUMP_WAIT_MS, CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
 /**
@@ -30,16 +30,16 @@ const NAMES_MAX = 3;
 const FAILED = RUN_OUTCOMES.indexOf("failed");
 
 /** The executions of one object method on all hosts, during about the last minute. */
-export interface MethodFigures extends MethodName, RunCounts {
+export interface MethodRunStats extends MethodName, RunCounts {
   perSecond: number;
 }
 
-export interface KeyspaceFigures extends KeyspaceSummary {
+export interface KeyspaceObjectStats extends KeyspaceSummary {
   /** The last reports of the hosts that are up. */
   readonly reports: readonly KeyspaceReport[];
   /** The methods that have failing tasks, sorted by their counts, the highest first. */
   readonly failingMethods: readonly (MethodName & FailingCounts)[];
-  readonly methods: readonly MethodFigures[];
+  readonly methods: readonly MethodRunStats[];
   /**
    * `slowest` is the report with the longest-waiting task, and `fullest` the report of the shard that is closest to one
    * of its capacity limits.
@@ -49,20 +49,20 @@ export interface KeyspaceFigures extends KeyspaceSummary {
 }
 
 /** Computes the figures of all keyspaces, sorted by name. */
-export function* keyspaceFigures(view: PlanView): Sliced<KeyspaceFigures[]> {
+export function* collectKeyspaceStats(view: PlanView): SteppedComputation<KeyspaceObjectStats[]> {
   if (view.db.keyspaces.size === 0) return [];
   const reports = new Map<string, KeyspaceReport[]>([...view.db.keyspaces.values()].map(({ name }) => [name, []]));
   for (const { keyspaces = [] } of new CurrentReports(view).all()) {
     for (const report of keyspaces) reports.get(report.keyspace)?.push(report);
   }
-  const all: KeyspaceFigures[] = [];
+  const all: KeyspaceObjectStats[] = [];
   for (const record of [...view.db.keyspaces.values()])
     all.push(yield* figuresOf(record, reports.get(record.name) ?? [], view.clockStepMs ?? 0));
   return all.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** The part of the figures that `status` shows. */
-export function summaryOf({ name, shards, shardsReported, objects, failing, problems }: KeyspaceFigures) {
+export function summaryOf({ name, shards, shardsReported, objects, failing, problems }: KeyspaceObjectStats) {
   return { name, shards, shardsReported, objects, failing, problems: [...problems] };
 }
 
@@ -84,9 +84,9 @@ function* figuresOf(
   record: KeyspaceRecord,
   reports: readonly KeyspaceReport[],
   clockStepMs: number,
-): Sliced<KeyspaceFigures> {
+): SteppedComputation<KeyspaceObjectStats> {
   const failing = new Map<string, MethodName & FailingCounts>();
-  const methods = new Map<string, MethodFigures>();
+  const methods = new Map<string, MethodRunStats>();
   for (const report of reports) {
     for (const { type, method, count, stopped } of report.failing) {
       const before = failing.get(`${type} ${method}`) ?? { count: 0, stopped: 0 };
@@ -99,7 +99,7 @@ function* figuresOf(
     }
     for (const runs of report.runs) {
       const { type, method } = runs;
-      const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...noRuns() };
+      const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...emptyRunCounts() };
       methods.set(`${type} ${method}`, sum);
       addRuns(sum, runs);
       sum.perSecond += rateOf(sumOf(runs.outcomes, Number), report);
@@ -126,7 +126,7 @@ function* figuresOf(
   return { ...figures, problems: [...problemsOf(figures, clockStepMs)] };
 }
 
-function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: number): Iterable<string> {
+function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs: number): Iterable<string> {
   const { failing, failingMethods, methods, slowest, fullest } = figures;
   if (failing > 0) {
     const stopped = sumOf(failingMethods, (row) => row.stopped);
@@ -153,7 +153,7 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: nu
     yield `tasks of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
   }
   const [ahead] = figures.reports.flatMap((report) => report.ahead ?? []).sort((a, b) => b.ms - a.ms);
-  if (ahead !== undefined) yield aheadText(ahead, clockStepMs);
+  if (ahead !== undefined) yield shardTimeAheadText(ahead, clockStepMs);
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
     yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its capacity for ${budgetText(fullest)}`;
   }
@@ -163,15 +163,15 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">, clockStepMs: nu
  * Describes a shard whose time is `ms` ahead of the hosts' clocks, and what to do about it. `clockStepMs` is a forward
  * jump of the clocks that the masters have not followed yet. Once they follow it, the shard is that much less ahead.
  */
-export function aheadText(
+export function shardTimeAheadText(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },
   clockStepMs: number,
 ): string {
   const what = `the time of shard ${shardId} is ${spanText(ms)} ahead of the hosts`;
   const leftMs = ms - Math.max(0, clockStepMs);
-  if (clockStepMs > 0 && leftMs / (1 - AHEAD_RATE) <= STEP_WAIT_MS)
-    return `${what}: their clocks have stepped forward, and objects follow within ${spanText(STEP_WAIT_MS)}`;
-  const wait = `wait about ${spanText(leftMs / (1 - AHEAD_RATE))} until they have caught up`;
+  if (clockStepMs > 0 && leftMs / (1 - AHEAD_CLOCK_RATE) <= CLOCK_JUMP_WAIT_MS)
+    return `${what}: their clocks have stepped forward, and objects follow within ${spanText(CLOCK_JUMP_WAIT_MS)}`;
+  const wait = `wait about ${spanText(leftMs / (1 - AHEAD_CLOCK_RATE))} until they have caught up`;
   return `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
 }
 

@@ -32,7 +32,7 @@ export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" |
 
 const NAMED_MAX = 5;
 
-export function unreachedNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
+export function brokenLinkNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
   return [...hosts].slice(0, NAMED_MAX).map(([hostId, peers]) => {
     const others = peers.length === 1 ? `host ${peers[0]}` : `${peers.length} other hosts`;
     const what = `host ${hostId} reports, but messages between it and ${others} have recently been lost`;

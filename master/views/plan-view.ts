@@ -9,7 +9,7 @@ export interface PlanRequest {
   readonly shardId: number;
 }
 
-export function planShown({ view, plan: newest }: LeaderState, { dryRun, shardId }: PlanRequest) {
+export function buildPlanReply({ view, plan: newest }: LeaderState, { dryRun, shardId }: PlanRequest) {
   const shown = dryRun ? plan(resumed(view), view.detector.effectiveMs, 0) : newest;
   const wanted = (item: { readonly shardId: number }): boolean => shardId === 0 || item.shardId === shardId;
   return {

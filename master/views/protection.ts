@@ -26,7 +26,7 @@ const NOTES_MAX = 10;
  * Returns the status of backups and certificates. `view` is undefined on a master that does not lead. Such a master
  * knows the backups, but only its own certificate.
  */
-export function protectionOf(master: Master, view: PlanView | undefined) {
+export function backupAndCertificateStatus(master: Master, view: PlanView | undefined) {
   const { backups, certificates, options, replicaId } = master;
   const nowMs = options.env.wallClockMs();
   const { own } = certificates;

@@ -1,12 +1,12 @@
 /** Converts shards into the messages of the admin API, with each shard's state, the reason for it, and its replicas. */
 
 import { OpError } from "../../shared/errors.js";
-import { NONE } from "../../shared/lazy-list.js";
-import type { Sliced } from "../../shared/scheduling/sliced.js";
+import { EMPTY_LIST } from "../../shared/lazy-list.js";
+import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { type ShardLoad, troubleText } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
-import { membersOfShard, retirementOf, type ShardRecord } from "../db/index.js";
+import { findRetiringSplit, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import {
   explainShard,
@@ -102,7 +102,7 @@ export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
 export type ShardCounts = Readonly<Record<ShardState, number>>;
 
 /** Number of shards in each state, from the latest plan, which contains all shards that are not healthy. */
-export function* shardCounts(view: PlanView, plan: Plan): Sliced<ShardCounts> {
+export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<ShardCounts> {
   const counts = { healthy: plan.healthyShards, creating: 0, degraded: 0, unavailable: 0, tombstoned: 0 };
   for (const status of plan.shards) {
     yield;
@@ -121,7 +121,7 @@ export function* shardCounts(view: PlanView, plan: Plan): Sliced<ShardCounts> {
 export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
   const resting = [...db.splits.values()].filter(({ shardId }) => {
     const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";
-    return retirementOf(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy";
+    return findRetiringSplit(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy";
   });
   return db.shards.size - db.tombstones - resting.length;
 }
@@ -138,8 +138,10 @@ function firstOf(lines: readonly string[], more: string): string[] {
 
 /** Names the replicas that are stalled, slow or stuck. */
 export function stallLines({ shards }: Plan): string[] {
-  const stalled = shards.filter(({ troubles = NONE }) => troubles.length > 0);
-  const lines = stalled.flatMap(({ shardId, troubles = NONE }) => troubles.map((line) => `shard ${shardId}: ${line}`));
+  const stalled = shards.filter(({ troubles = EMPTY_LIST }) => troubles.length > 0);
+  const lines = stalled.flatMap(({ shardId, troubles = EMPTY_LIST }) =>
+    troubles.map((line) => `shard ${shardId}: ${line}`),
+  );
   return firstOf(lines, "more; see drumline shard list --unhealthy");
 }
 
@@ -200,7 +202,7 @@ export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus 
 }
 
 function splitInto({ db }: PlanView, shardId: ShardId): ShardId[] {
-  return retirementOf(db, shardId)?.children.map((child) => child.shardId) ?? [];
+  return findRetiringSplit(db, shardId)?.children.map((child) => child.shardId) ?? [];
 }
 
 function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): StateText {

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, World } from "../../test/sim/planner/planner-world.js";
-import { type Growth, growthOf } from "../db/index.js";
+import { growthSettingsOf, type KeyspaceGrowth } from "../db/index.js";
 import { shardFindings } from "./shard-views.js";
-import { splitFigures } from "./split-figures.js";
+import { collectSplitMetrics } from "./split-figures.js";
 
 test("a split is open until its shard runs again, and failures count while the keyspace should grow", () => {
   const world = World.ready(3);
@@ -17,9 +17,9 @@ test("a split is open until its shard runs again, and failures count while the k
     state.splits.set(at + 1, { shardId: at + 1, splitId: at + 1, keyspace: "", stage, children: [], ...times });
   }
   const keyspace = state.keyspaces.get("main") ?? assert.fail();
-  const figures = (wanted: Growth["wanted"]) => {
-    state.keyspaces.set("main", { ...keyspace, growth: { ...growthOf(keyspace), wanted, failures: 3 } });
-    return splitFigures(world.view());
+  const figures = (wanted: KeyspaceGrowth["wanted"]) => {
+    state.keyspaces.set("main", { ...keyspace, growth: { ...growthSettingsOf(keyspace), wanted, failures: 3 } });
+    return collectSplitMetrics(world.view());
   };
   assert.deepEqual(figures("auto"), { open: 2, oldestMs: 2_000, failures: 3, oversized: 0, large: 0, retired: 1 });
   assert.deepEqual([figures(3).failures, figures(2).failures], [3, 0]);
@@ -30,12 +30,12 @@ test("a shard is oversized if only its pause keeps auto from splitting it", () =
   world.commit({ kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0, 0], atMs: world.nowMs });
   assert.ok(world.runUntil(() => world.whole && world.shards.size === 2, 20_000));
   const keyspace = world.state.keyspaces.get("main") ?? assert.fail();
-  const oversized = (wanted: Growth["wanted"], ...megabytes: number[]): number => {
+  const oversized = (wanted: KeyspaceGrowth["wanted"], ...megabytes: number[]): number => {
     for (const [at, size] of megabytes.entries())
       Object.assign(world.shards.get(at + 1) ?? {}, { writesPerSecond: 1, sizeBytes: size * 1e6 });
     world.run(5_000);
-    world.state.keyspaces.set("main", { ...keyspace, growth: { ...growthOf(keyspace), wanted } });
-    return splitFigures(world.view()).oversized;
+    world.state.keyspaces.set("main", { ...keyspace, growth: { ...growthSettingsOf(keyspace), wanted } });
+    return collectSplitMetrics(world.view()).oversized;
   };
   assert.deepEqual([oversized("auto", 140, 60), oversized("auto", 140, 1), oversized(2, 140, 60)], [1, 0, 0]);
 });
@@ -49,7 +49,7 @@ test("a keyspace with a fixed number of shards is warned before a split needs co
       Object.assign(world.shards.get(at + 1) ?? {}, { writesPerSecond: 1, items: 1, sizeBytes: size * 2 ** 20 });
     world.run(5_000);
     const { shardNotes } = shardFindings({ view: world.view(), plan: world.lastPlan ?? assert.fail() });
-    return [splitFigures(world.view()).large, /drumline .*/.exec(shardNotes.join())?.[0]];
+    return [collectSplitMetrics(world.view()).large, /drumline .*/.exec(shardNotes.join())?.[0]];
   };
   assert.deepEqual(warned(63, 63), [0, undefined]);
   assert.deepEqual(warned(63, 64), [1, "drumline shard split 2"]);

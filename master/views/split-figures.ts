@@ -1,9 +1,9 @@
 /** Totals of the splits of all keyspaces, for metrics. */
-import { growthOf, type KeyspaceRecord, openSplits, retirementOf } from "../db/index.js";
+import { findRetiringSplit, growthSettingsOf, type KeyspaceRecord, openSplits } from "../db/index.js";
 import { countOversized, largeShards, type PlanView } from "../plan/index.js";
 
 /** Returns the metrics about splits. All are 0 if `view` is undefined, as on a master that does not lead. */
-export function splitFigures(view: PlanView | undefined) {
+export function collectSplitMetrics(view: PlanView | undefined) {
   if (view === undefined) return { open: 0, oldestMs: 0, failures: 0, oversized: 0, large: 0, retired: 0 };
   const { db, wallClockMs } = view;
   const open = openSplits(db);
@@ -15,7 +15,7 @@ export function splitFigures(view: PlanView | undefined) {
     oversized: countOversized(view),
     large: largeShards(view).reduce((sum, { count }) => sum + count, 0),
     retired: [...db.splits.values()].filter(
-      ({ shardId }) => retirementOf(db, shardId) && db.shards.get(shardId)?.tombstone === false,
+      ({ shardId }) => findRetiringSplit(db, shardId) && db.shards.get(shardId)?.tombstone === false,
     ).length,
   };
 }
@@ -25,6 +25,6 @@ export function splitFigures(view: PlanView | undefined) {
  * shards than the keyspace already has.
  */
 function failuresOf(keyspace: KeyspaceRecord): number {
-  const { wanted, failures } = growthOf(keyspace);
+  const { wanted, failures } = growthSettingsOf(keyspace);
   return wanted === "auto" || wanted > keyspace.ranges.length ? failures : 0;
 }

@@ -3,22 +3,22 @@
  * comes with its reason.
  */
 
-import { counted } from "../../shared/text/count.js";
+import { pluralize } from "../../shared/text/count.js";
 import { spanText } from "../../shared/text/duration.js";
 import type { HostLoad } from "../../shared/types/control.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
-import { announcedSilences, CurrentReports, type HostView, type Mode } from "../detect/index.js";
+import { announcedSilences, CurrentReports, type DetectorMode, type HostView } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
   type CapacityNotes,
   capacityWarning,
-  explainBadTargets,
+  explainBrokenLinks,
+  explainFailedTargetHosts,
   explainSlowHosts,
-  explainUnreached,
+  featureLevelNoteLines,
   findReplacementHosts,
-  levelLines,
-  levelNote,
+  hostFeatureLevelNote,
   type Plan,
   type PlanView,
   removalInMs,
@@ -27,14 +27,14 @@ import {
 } from "../plan/index.js";
 import { hostFaults } from "./host-notes.js";
 import type { LeaderState } from "./leader-state.js";
-import { networkNotes, unreachedNotes } from "./network-notes.js";
+import { brokenLinkNotes, networkNotes } from "./network-notes.js";
 import { describeOverload, overloadNotes } from "./overload-notes.js";
-import { protectionOf } from "./protection.js";
+import { backupAndCertificateStatus } from "./protection.js";
 import { liveShardCount, type ShardCounts, shardFindings, stallLines } from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
 
-const MODES: Readonly<Record<Mode, string>> = {
+const MODES: Readonly<Record<DetectorMode, string>> = {
   standby: "following",
   warming: "warmingUp",
   normal: "running",
@@ -82,16 +82,16 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
     diskNotes: capacity?.disk.lines ?? [],
     networkNotes: [
       ...networkNotes(leading?.view.detector.hosts.values() ?? [], master.options.rttMs),
-      ...unreachedNotes(leading === undefined ? [] : explainUnreached(leading.view)),
+      ...brokenLinkNotes(leading === undefined ? [] : explainBrokenLinks(leading.view)),
     ],
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
-    featureLevelNotes: leading === undefined ? [] : levelLines(leading.view),
+    featureLevelNotes: leading === undefined ? [] : featureLevelNoteLines(leading.view),
     downAfterMs: timing.downMs,
     scrub: leading === undefined ? "" : scrubText(master.scrubber.progress),
     controlSignatures: mutualTls === undefined ? "" : controlSignatures,
     unverifiedSenders: master.unverified.list(),
-    ...protectionOf(master, leading?.view),
+    ...backupAndCertificateStatus(master, leading?.view),
   };
 }
 
@@ -116,7 +116,7 @@ function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, fin
   const problems = bad === 0 ? "no damage or differences reported" : `${bad} with damaged or differing replicas`;
   const rest = checked - equal - bad;
   const when = running ? "in progress" : `ended ${new Date(endedAtMs).toISOString()}`;
-  return `${checked} of ${counted(total, "shard")} processed, ${problems}${rest > 0 ? `, ${rest} not fully compared` : ""}; ${when}`;
+  return `${checked} of ${pluralize(total, "shard")} processed, ${problems}${rest > 0 ? `, ${rest} not fully compared` : ""}; ${when}`;
 }
 
 /** The mode of the masters in one word, with the reason if it is not "running". */
@@ -146,7 +146,7 @@ function stateOf(view: PlanView, record: HostRecord): string {
 }
 
 export function hostList(view: PlanView) {
-  const hosts = hostsShown(view, [...view.db.hosts.values()]);
+  const hosts = toHostMessages(view, [...view.db.hosts.values()]);
   hosts.sort((a, b) => (a.raftAddress < b.raftAddress ? -1 : 1));
   return { hosts, revision: view.db.revision };
 }
@@ -154,10 +154,10 @@ export function hostList(view: PlanView) {
 /**
  * Converts host records for a reply. It uses a host's record in `view` if there is one, because `hosts` may be older.
  */
-export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
+export function toHostMessages(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
   const successors = findReplacementHosts(view);
-  const badTargets = explainBadTargets(view);
+  const badTargets = explainFailedTargetHosts(view);
   const noteOf = ({ hostId }: HostRecord): string => {
     const [why, successor] = [slow.get(hostId), successors.get(hostId)];
     if (successor !== undefined) return `host ${successor} has taken its place, so it does not count as missing`;
@@ -247,7 +247,7 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
     removalMs === undefined ? "" : `will be removed in ${spanText(removalMs, Math.ceil)} (removeDownAfter)`,
     record.admitted || record.removed ? "" : "not admitted",
-    levelNote(view, hostId),
+    hostFeatureLevelNote(view, hostId),
   ];
   return {
     hostId,
@@ -295,11 +295,22 @@ function operationOf(view: PlanView, plan: Plan, operation: Operation) {
   const endMs = state === "open" ? view.wallClockMs : operation.updatedAtMs;
   const ageMs = Math.max(0, Math.round(endMs - operation.createdAtMs));
   const history = operation.history.map(({ atMs, text }) => ({ wallClockMs: atMs, text }));
-  return { operationId, shardId, kind, reason, state, steps, step, detail: detailOf(plan, operation), ageMs, history };
+  return {
+    operationId,
+    shardId,
+    kind,
+    reason,
+    state,
+    steps,
+    step,
+    detail: operationDetailText(plan, operation),
+    ageMs,
+    history,
+  };
 }
 
 /** Returns why the operation's current step waits according to the latest plan, or why the operation ended. */
-export function detailOf(plan: Plan, operation: Operation): string {
+export function operationDetailText(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);
   return waitsText(status?.waits ?? []) || operation.note;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Files } from "../../shared/files/port.js";
-import { FullestDisk } from "./fullest-disk.js";
+import { DiskSpaceMeter } from "./fullest-disk.js";
 
 test("a report about the log's disk also includes the data disk, which stores received snapshots", async () => {
   const [small, large] = [
@@ -9,9 +9,9 @@ test("a report about the log's disk also includes the data disk, which stores re
     { freeBytes: 500, sizeBytes: 1_000 },
   ];
   const files = { space: async (path: string) => (path === "/small" ? small : large) } as Files;
-  assert.deepEqual(await new FullestDisk(files, { dataDir: "/large", walDir: "/small" }).space(), {
+  assert.deepEqual(await new DiskSpaceMeter(files, { dataDir: "/large", walDir: "/small" }).space(), {
     ...small,
     data: large,
   });
-  assert.deepEqual(await new FullestDisk(files, { dataDir: "/small", walDir: "/large" }).space(), small);
+  assert.deepEqual(await new DiskSpaceMeter(files, { dataDir: "/small", walDir: "/large" }).space(), small);
 });

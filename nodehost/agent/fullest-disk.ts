@@ -11,7 +11,7 @@ export interface ReportedSpace extends DiskSpace {
   readonly data?: DiskSpace;
 }
 
-export class FullestDisk {
+export class DiskSpaceMeter {
   readonly #files: Files;
   readonly #place: DataPlace;
   #last: ReportedSpace | undefined;

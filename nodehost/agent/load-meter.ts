@@ -7,7 +7,7 @@ import type { ClusterInfo, HostLoad } from "../../shared/types/control.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 
-export type Effort = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
+export type HostLoadAverages = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
 
 /** Returns the number of proposals that this host has answered since its start, and the sum of their latencies. */
 export type ProposalTimes = () => { readonly count: number; readonly sum: number };
@@ -68,7 +68,7 @@ export class LoadMeter {
   }
 
   /** Returns the current averages. A disk write in progress counts with its age, so that a hanging disk is reported. */
-  effort(): Effort {
+  effort(): HostLoadAverages {
     const diskWriteMs = Math.max(this.#diskWriteMs ?? 0, this.#logDb.appendAgeMs());
     return {
       diskWriteMs: Math.ceil(diskWriteMs),

@@ -3,17 +3,17 @@
  * rotation.
  */
 
-import type { MachineDirectories } from "../datadir/machine-directories.js";
+import type { StateMachineDirectories } from "../datadir/machine-directories.js";
 import type { ReplicaKey } from "../logdb/port.js";
 
 const MACHINES_PER_REFRESH = 8;
 
-export class MachineSizes {
-  readonly #directories: Pick<MachineDirectories, "sizeBytes">;
+export class StateMachineSizeCache {
+  readonly #directories: Pick<StateMachineDirectories, "sizeBytes">;
   /** The cached size of each state machine. The order of the map is the order in which `refresh` reads them next. */
   readonly #sizes = new Map<string, { readonly key: ReplicaKey; readonly sizeBytes: number }>();
 
-  constructor(directories: Pick<MachineDirectories, "sizeBytes">) {
+  constructor(directories: Pick<StateMachineDirectories, "sizeBytes">) {
     this.#directories = directories;
   }
 

@@ -13,7 +13,7 @@ interface Mark {
   readonly isFirst: boolean;
 }
 
-export class MemberLags {
+export class ReplicationLagTracker {
   /** Has entries only for members that were behind at the last report. */
   #marks = new Map<string, Mark>();
 

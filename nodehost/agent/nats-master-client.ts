@@ -4,7 +4,7 @@
  * once, so a lost one costs one report interval.
  */
 import type { Bus, BusMessage, BusStatus, BusSubscription } from "../../shared/bus/port.js";
-import { ServerSearch } from "../../shared/bus/server-search.js";
+import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
 import {
   DISCOVER_SUBJECT,
   deltaSubject,
@@ -34,7 +34,7 @@ import {
 import type { CallOptions } from "../api/call-options.js";
 import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
 import { timeoutOf } from "../api/options.js";
-import { DeltaMaker, leftToLeader } from "./report-delta.js";
+import { omitFollowerMembership, ReportDeltaBuilder } from "./report-delta.js";
 
 const QUEUED_REQUESTS_MAX = 10_000;
 const DISCOVER_WAIT_MS = 1_000;
@@ -72,7 +72,7 @@ export class NatsMasterClient implements IMasterClient {
   readonly #options: NatsMasterClientOptions;
   readonly #queue = new Map<string, HostRequest>();
   readonly #subscriptions: BusSubscription[];
-  readonly #deltas: DeltaMaker;
+  readonly #deltas: ReportDeltaBuilder;
   /** Number of reports without a reply since the last reply. */
   #failures = 0;
   /** The leading master has asked for a full report. */
@@ -91,7 +91,7 @@ export class NatsMasterClient implements IMasterClient {
 
   constructor(options: NatsMasterClientOptions) {
     this.#options = options;
-    this.#deltas = new DeltaMaker(options.reportIntervalMs, leftToLeader);
+    this.#deltas = new ReportDeltaBuilder(options.reportIntervalMs, omitFollowerMembership);
     const { bus, env, deploymentId, host } = options;
     this.#intervalMs = options.reportIntervalMs;
     const onPush = (message: BusMessage): void => {
@@ -128,7 +128,7 @@ export class NatsMasterClient implements IMasterClient {
 
   #watchSilence(): BusSubscription {
     const { bus, env } = this.#options;
-    const search = new ServerSearch(bus, env, "the masters");
+    const search = new NatsServerSwitcher(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
       // The silence also counts while the server refuses a subscription, because another server may allow it.
       const { connected, lostSubscription } = bus.status();

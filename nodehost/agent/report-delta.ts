@@ -10,7 +10,7 @@
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { isEquivalentRow, isSameLoad, isSameOutsideChecksums } from "../../shared/types/report-rows.js";
-import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
+import { bucketOf, REPORT_BUCKETS, ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 
 /**
  * A member that stays silent is reported again once its silence has grown by `intervals` report intervals, which is
@@ -30,12 +30,12 @@ interface Sent {
  * Removes the membership from the report row of a follower, because its leader reports the membership too. The
  * membership is the largest part of a report, and of what the masters store.
  */
-export function leftToLeader(row: ClusterInfo): ClusterInfo {
+export function omitFollowerMembership(row: ClusterInfo): ClusterInfo {
   if (row.isLeader || row.leaderId === 0 || row.membership === undefined) return row;
   return { ...row, membership: undefined, incomplete: true };
 }
 
-export class DeltaMaker {
+export class ReportDeltaBuilder {
   /** A member that has responded within this time, one report interval, counts as responding. */
   readonly #heardMs: number;
   /** The rows of the last report, by shard. Undefined if the next report cannot be a delta. */
@@ -62,7 +62,7 @@ export class DeltaMaker {
     this.#begun = true;
     this.#asked.clear();
     this.#sums = new ReportSums();
-    this.#logSum = logSumOf(info.logInfo);
+    this.#logSum = storedReplicasChecksum(info.logInfo);
     const rows = new Map<ShardId, Sent>();
     for (const row of info.clusterInfo) {
       const was = this.#rows?.get(row.shardId)?.row;
@@ -164,7 +164,7 @@ export class DeltaMaker {
   /** Builds the `info` of a delta. It includes the list of stored replicas only if that list has changed. */
   #head(info: NodeHostInfo, clusterInfo: readonly ClusterInfo[]): NodeHostInfo {
     const before = this.#logSum;
-    this.#logSum = logSumOf(info.logInfo);
+    this.#logSum = storedReplicasChecksum(info.logInfo);
     if (this.#logSum !== before) return { ...info, clusterInfo };
     return { ...info, clusterInfo, logInfoIncluded: false, logInfo: [] };
   }

@@ -8,7 +8,7 @@ import { deriveControlTiming } from "../../shared/config/timing.js";
 const DEFAULT_REPORT_INTERVAL_MS = 3_000;
 const DEFAULT_PEER_SILENCE_MS = 60_000;
 
-export class ReportPace {
+export class ReportTiming {
   readonly #own: { readonly reportIntervalMs: number; readonly peerSilenceMs: number };
   reportIntervalMs: number;
   peerSilenceMs: number;

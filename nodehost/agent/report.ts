@@ -1,7 +1,7 @@
 /** Builds the report that a host sends to its masters. */
 
 import type { Env } from "../../shared/env/env.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import {
   type ClusterInfo,
   CONTROL_LEVEL,
@@ -15,7 +15,7 @@ import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";
 import type { SplitObjects } from "../api/split-children.js";
-import type { FullestDisk } from "./fullest-disk.js";
+import type { DiskSpaceMeter } from "./fullest-disk.js";
 import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoads } from "./shard-loads.js";
 
@@ -44,13 +44,13 @@ interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels">;
   readonly objects?: { readonly splits?: SplitObjects } | undefined;
   readonly capacity: { readonly heap: { use(): Partial<HostLoad> } };
-  readonly slicer: Pick<Slicer, "calls">;
+  readonly slicer: Pick<TimeSlicer, "calls">;
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
 }
 
 export interface ReportContext {
   readonly env: Pick<Env, "now" | "rssBytes">;
-  readonly disk: Pick<FullestDisk, "space">;
+  readonly disk: Pick<DiskSpaceMeter, "space">;
   readonly meter: Pick<LoadMeter, "effort" | "writesPerSecond">;
   readonly loads: Pick<ShardLoads, "of" | "measure">;
   readonly apiAddress: string;
@@ -71,7 +71,7 @@ export interface ReportContext {
 }
 
 /** Creates the complete report of a host, for masters and for the gRPC API. */
-export async function hostReport(host: ReportedHost, context: ReportContext): Promise<NodeHostInfo> {
+export async function buildHostReport(host: ReportedHost, context: ReportContext): Promise<NodeHostInfo> {
   const { freeBytes, sizeBytes, data } = await context.disk.space();
   await context.loads.measure();
   const { identity, clusterInfo, logInfo, raftAddress, log, ...rest } = host.getNodeHostInfo({

@@ -12,11 +12,11 @@ import { type Files, readWhole } from "../../shared/files/port.js";
 import type { ClusterInfo, HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/control.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { HostCalls } from "../api/host-calls.js";
-import { uploadedPath } from "../api/uploads.js";
+import { uploadPlaceholderPath } from "../api/uploads.js";
 import { type HostIdentity, writeDurably } from "../datadir/host-dir.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
-import { createChildren, orderShard } from "./split-requests.js";
+import { createChildReplicas, runSplitPhaseRequest } from "./split-requests.js";
 
 const REMEMBERED_RESULTS = 4096;
 const STEP = { timeoutMs: 5_000 };
@@ -182,9 +182,9 @@ export class RequestExecutor {
       case "freeze":
       case "thaw":
       case "retire":
-        return orderShard(this.#options, shardId, action);
+        return runSplitPhaseRequest(this.#options, shardId, action);
       case "createChildren":
-        return createChildren(this.#options, action);
+        return createChildReplicas(this.#options, action);
       case "stop":
         if (this.#holds(shardId, replicaId)) await host.stopReplica(shardId, replicaId);
         return;
@@ -238,7 +238,7 @@ export class RequestExecutor {
   async #restore(shardId: ShardId, action: Extract<HostAction, { readonly kind: "restore" }>): Promise<void> {
     const { host, apps, identity } = this.#options;
     const { replicaId, lineage } = action;
-    const isUploaded = action.from === uploadedPath(shardId);
+    const isUploaded = action.from === uploadPlaceholderPath(shardId);
     const from = isUploaded ? host.uploads.directoryOf(shardId) : action.from;
     if (this.#runs(shardId, replicaId)) return;
     if (!host.hasNodeInfo(shardId, replicaId)) {

@@ -12,7 +12,7 @@ import type { ShardLoad, SplitLoad } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
-import type { MachineSizes } from "./machine-sizes.js";
+import type { StateMachineSizeCache } from "./machine-sizes.js";
 
 /** Length of a measurement window. It is long enough that a few requests more or less per second are not noticeable. */
 const WINDOW_MS = 5_000;
@@ -70,7 +70,7 @@ export interface ShardLoadOptions {
   /** All replicas on this host. */
   readonly replicas: () => Iterable<MeteredReplica>;
   /** Sizes of on-disk state machines. */
-  readonly sizes: Pick<MachineSizes, "of" | "refresh">;
+  readonly sizes: Pick<StateMachineSizeCache, "of" | "refresh">;
   readonly heap: { readonly limitBytes: number; bytesOf(shardId: ShardId): number };
 }
 

@@ -13,7 +13,7 @@ import type { App } from "../rsm/index.js";
 
 type Of<Kind> = Extract<HostAction, { readonly kind: Kind }>;
 
-export interface SplitHost {
+export interface SplitRequestContext {
   readonly host: HostCalls;
   readonly apps: ReadonlyMap<string, App>;
   readonly env: Env;
@@ -27,7 +27,11 @@ const STEP = { timeoutMs: 3_000 };
 const POLL_MS = 5;
 const POLL_MS_MAX = 100;
 
-export async function orderShard(on: SplitHost, shardId: ShardId, action: Of<"freeze" | "thaw" | "retire">) {
+export async function runSplitPhaseRequest(
+  on: SplitRequestContext,
+  shardId: ShardId,
+  action: Of<"freeze" | "thaw" | "retire">,
+) {
   const objects = objectsOf(on);
   const { splitId } = action;
   if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
@@ -44,7 +48,7 @@ export async function orderShard(on: SplitHost, shardId: ShardId, action: Of<"fr
  * Stores and starts the local replicas of the new shards of a split, its children. A child that is already stored is
  * only started, so repeating an interrupted request completes it.
  */
-export async function createChildren(on: SplitHost, action: Of<"createChildren">): Promise<void> {
+export async function createChildReplicas(on: SplitRequestContext, action: Of<"createChildren">): Promise<void> {
   const { host } = on;
   const children = action.children.filter(({ shardId, replicaId }) => !host.hasNodeInfo(shardId, replicaId));
   if (children.length > 0) {
@@ -54,7 +58,7 @@ export async function createChildren(on: SplitHost, action: Of<"createChildren">
   await Promise.all(action.children.map((child) => start(on, child)));
 }
 
-async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild): Promise<void> {
+async function start(on: SplitRequestContext, { shardId, replicaId, leadsFirst }: NewChild): Promise<void> {
   const { host, apps } = on;
   if (host.machineOf(shardId) === undefined) await host.restartReplica(shardId, replicaId, apps);
   if (!leadsFirst) return;
@@ -72,14 +76,14 @@ async function start(on: SplitHost, { shardId, replicaId, leadsFirst }: NewChild
  * while the shard still serves calls. A frozen shard that cannot empty its outbox would stay paused until the masters
  * abort the split.
  */
-async function untilNoBacklog(on: SplitHost, shardId: ShardId): Promise<void> {
+async function untilNoBacklog(on: SplitRequestContext, shardId: ShardId): Promise<void> {
   const { splitOf, backlogOf } = objectsOf(on);
   if (await until(on, () => splitOf(shardId)?.phase !== "open" || backlogOf(shardId) === undefined)) return;
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlogOf(shardId)}`);
 }
 
 /** Waits until the shard is sealed for this split, so that its state is final. Also returns if the split has ended. */
-async function untilSealed(on: SplitHost, shardId: ShardId, splitId: number): Promise<void> {
+async function untilSealed(on: SplitRequestContext, shardId: ShardId, splitId: number): Promise<void> {
   const isReached = await until(on, () => {
     const split = objectsOf(on).splitOf(shardId);
     return (
@@ -89,7 +93,7 @@ async function untilSealed(on: SplitHost, shardId: ShardId, splitId: number): Pr
   if (!isReached) throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not sealed yet`);
 }
 
-async function until({ env }: SplitHost, isReached: () => boolean): Promise<boolean> {
+async function until({ env }: SplitRequestContext, isReached: () => boolean): Promise<boolean> {
   const endMs = env.now() + STEP.timeoutMs;
   for (let tries = 0; !isReached(); tries++) {
     if (env.now() >= endMs) return false;
@@ -98,7 +102,7 @@ async function until({ env }: SplitHost, isReached: () => boolean): Promise<bool
   return true;
 }
 
-function objectsOf({ host: { objects } }: SplitHost) {
+function objectsOf({ host: { objects } }: SplitRequestContext) {
   if (objects?.splits === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
   return { ...objects.splits, call: objects.call.bind(objects) };
 }

@@ -5,7 +5,7 @@
 
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
-import { type BytesInput, inputBytes, inputList } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputBytes, inputBytesList } from "../../shared/input/input-bytes.js";
 import { EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { JobLimit, MemoryGate } from "../../shared/scheduling/shard-queue.js";
@@ -21,7 +21,7 @@ import {
 import type { ConfigChange, ConfigChangeKind } from "../../shared/types/membership.js";
 import {
   type AutoPromote,
-  checkLag,
+  checkPromotionLag,
   checkRange,
   compactStopped,
   completePolicy,
@@ -38,19 +38,19 @@ import {
   type SnapshotOptions,
 } from "../engine/index.js";
 import { isFirstWitness } from "../raft/index.js";
-import { kindRefusal, STATE_MARK, witnessError } from "../rsm/index.js";
+import { STATE_HASH_COMMAND, witnessError, witnessRoleChangeRefusal } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
 import { checkTarget, timeoutOf } from "./options.js";
-import { RefusalPace } from "./refusal-pace.js";
+import { RejectionThrottle } from "./refusal-pace.js";
 import type { Session } from "./session.js";
-import { typedError } from "./waiting.js";
+import { convertStorageOrStateMachineError } from "./waiting.js";
 
 const NOTHING = new Uint8Array(0);
 /** Before a shard gets its first witness, the host of that witness must answer a probe within this time. */
 const PROBE_MS = 5_000;
 
-export interface ChangeStep {
+export interface MembershipChangeArgs {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly target: Target;
@@ -73,7 +73,7 @@ export class Calls {
   readonly #engine: Engine;
   readonly #env: Env;
   readonly #exporter: Exporter;
-  readonly #pace: RefusalPace;
+  readonly #pace: RejectionThrottle;
 
   /** Finds the replica that serves a shard. */
   readonly #find: (shardId: ShardId) => Replica | undefined;
@@ -83,7 +83,7 @@ export class Calls {
     this.#env = env;
     this.#exporter = exporter;
     this.#find = find;
-    this.#pace = new RefusalPace(env.timers);
+    this.#pace = new RejectionThrottle(env.timers);
   }
 
   /**
@@ -155,7 +155,7 @@ export class Calls {
   }
 
   proposeBatch(session: Session, given: readonly BytesInput[], options?: ProposalOptions): RequestState {
-    const commands = inputList(given, "commands");
+    const commands = inputBytesList(given, "commands");
     if (commands.length === 0)
       throw new OpError("DL_ERR_INVALID_ARGUMENT", "the batch is empty, expected at least one command");
     if (!session.isNoOp)
@@ -317,7 +317,7 @@ export class Calls {
     return answer;
   }
 
-  change(kind: ConfigChangeKind, step: ChangeStep, options?: CallOptions): RequestState {
+  change(kind: ConfigChangeKind, step: MembershipChangeArgs, options?: CallOptions): RequestState {
     const { shardId, replicaId, target, configChangeIndex } = step;
     if (!isSafeUint(replicaId) || replicaId < 1) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `replicaId is ${String(replicaId)}, expected an integer from 1`);
@@ -333,7 +333,7 @@ export class Calls {
     const change: ConfigChange = { kind, replicaId, target, expectedConfigChangeIndex, bootstrap: false };
     const { request, replica } = this.#open("configChange", shardId, options);
     if (replica === undefined) return request;
-    const never = kindRefusal(replica.rsm.membership, change);
+    const never = witnessRoleChangeRefusal(replica.rsm.membership, change);
     if (!replica.working) this.#refuse(request, replica.whyNotWorking());
     else if (configChangeIndex === 0 && replica.config.orderedConfigChange) {
       const what = `configChangeIndex is 0, but shard ${shardId} requires the index that the change is based on`;
@@ -378,7 +378,9 @@ export class Calls {
   /** Throws the error with which `promote` would be refused. */
   checkPromotion(shardId: ShardId, policy: AutoPromote): void {
     const { config, raft } = this.running(shardId);
-    const refusal = config.managed ? managedError(shardId) : checkLag(completePolicy("autoPromote", policy), config);
+    const refusal = config.managed
+      ? managedError(shardId)
+      : checkPromotionLag(completePolicy("autoPromote", policy), config);
     if (refusal !== undefined) throw refusal;
     if (raft.role !== "leader") throw notLeaderError(raft);
   }
@@ -387,7 +389,7 @@ export class Calls {
     const full = completePolicy("policy", policy);
     const { request, replica } = this.#open("promotion", shardId, { timeoutMs: full.timeoutMs, ...options });
     if (replica === undefined) return request;
-    const refusal = replica.config.managed ? managedError(shardId) : checkLag(full, replica.config);
+    const refusal = replica.config.managed ? managedError(shardId) : checkPromotionLag(full, replica.config);
     this.#engine.watch(request);
     this.#refuse(request, refusal ?? replica.askLeader((requests) => requests.promote(request, replicaId, full)));
     return request;
@@ -403,7 +405,7 @@ export class Calls {
   /** Like `barrier`, but every replica hashes its state at the entry. */
   mark(shardId: ShardId, options?: CallOptions): RequestState {
     const { request, replica } = this.#open("barrier", shardId, options);
-    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [STATE_MARK]));
+    if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [STATE_HASH_COMMAND]));
     return request;
   }
 
@@ -466,7 +468,7 @@ export async function completed(request: RequestState): Promise<{ readonly index
  * timeout, an accepted query waits as long as it takes, so any finite number of reads may be started together. A
  * lasting overload is still rejected, because new reads are refused while the queue's wait exceeds their deadline.
  */
-export function lookupLimitOf({ deadlineMs }: RequestState, options: CallOptions | undefined): JobLimit {
+export function queryDeadlineOptions({ deadlineMs }: RequestState, options: CallOptions | undefined): JobLimit {
   return { deadlineMs, signal: options?.signal, isPatient: options?.timeoutMs === undefined };
 }
 
@@ -492,7 +494,7 @@ function failureOf(outcome: RequestResult): OpError | undefined {
 }
 
 function asOpError(error: unknown, what: string): OpError {
-  const typed = typedError(error, what, "rejected");
+  const typed = convertStorageOrStateMachineError(error, what, "rejected");
   if (isOpError(typed)) return typed;
   if (!(typed instanceof FatalStorageError)) return new OpError("DL_ERR_REJECTED", `${what}: ${errorText(typed)}`);
   return new OpError("DL_ERR_STORAGE_FAILED", `${what}: ${typed.message}`, { cause: typed });

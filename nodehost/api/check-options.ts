@@ -5,7 +5,12 @@
 
 import { invalidConfig, mismatch } from "../../shared/input/arguments.js";
 import { isSocketAddress } from "../../shared/input/host-port.js";
-import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/input/option-names.js";
+import {
+  ignoredOptionWarning,
+  type OptionNames,
+  type UnknownField,
+  unknownFields,
+} from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
@@ -22,7 +27,7 @@ export const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
 const METRICS = ["counter", "gauge", "histogram"] as const;
 
-const OPTIONS: Names<NodeHostOptions> = {
+const OPTIONS: OptionNames<NodeHostOptions> = {
   raftAddress: true,
   listenAddress: true,
   dataDir: true,
@@ -51,9 +56,12 @@ const OPTIONS: Names<NodeHostOptions> = {
   files: true,
   factories: true,
 };
-const TLS_OPTIONS: Names<MutualTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
-const LIMIT_OPTIONS: Names<HostLimits> = { snapshotSendBytesPerSecond: true, snapshotReceiveBytesPerSecond: true };
-const MASTER_OPTIONS: Names<MasterLink> = {
+const TLS_OPTIONS: OptionNames<MutualTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
+const LIMIT_OPTIONS: OptionNames<HostLimits> = {
+  snapshotSendBytesPerSecond: true,
+  snapshotReceiveBytesPerSecond: true,
+};
+const MASTER_OPTIONS: OptionNames<MasterLink> = {
   nats: true,
   client: true,
   reportIntervalMs: true,
@@ -68,7 +76,13 @@ const MASTER_OPTIONS: Names<MasterLink> = {
   natsInboxPrefix: true,
   natsTlsFirst: true,
 };
-const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true, api: true };
+const FACTORY_OPTIONS: OptionNames<PortFactories> = {
+  logDb: true,
+  transport: true,
+  registry: true,
+  lock: true,
+  api: true,
+};
 
 /** Validates the options. Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
 export function checkOptions(options: NodeHostOptions): void {
@@ -112,7 +126,7 @@ export function checkOptions(options: NodeHostOptions): void {
 }
 
 function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
-  warn(logger, { option: field.name }, ignoredText("NodeHost.open", field));
+  warn(logger, { option: field.name }, ignoredOptionWarning("NodeHost.open", field));
 }
 
 /** Checks the TLS options for file names only. The content of the files is checked when they are opened. */

@@ -8,7 +8,7 @@ import { eventually } from "../../test/kit/wait.js";
 import { KvDisk } from "../apps/kv-disk/kv-disk.js";
 import type { Replica } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
-import { CrashCheck } from "./crash-check.js";
+import { PostCrashDataCheck } from "./crash-check.js";
 
 class Crashed extends KvDisk {
   /** Set while the check runs. */
@@ -56,7 +56,7 @@ test("an unchecked replica leads only until a voter is checked, even if the peri
 test("leaders are read first, and a check that cannot run is repeated without holding up the others", async () => {
   const [retries, order]: [(() => void)[], number[]] = [[], []];
   const timers = { after: (_: number, retry: () => void) => retries.push(retry) } as unknown as Timers;
-  const check = new CrashCheck(
+  const check = new PostCrashDataCheck(
     { logger: silentLogger, timers },
     {
       async read({ shardId, rsm }) {

@@ -5,19 +5,19 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { Replica } from "../engine/index.js";
-import type { DataReader } from "./data-reader.js";
+import type { ReplicaDataVerifier } from "./data-reader.js";
 
 /** Pause after a check that could not run. */
 const RETRY_MS = 60_000;
 
-export class CrashCheck {
+export class PostCrashDataCheck {
   readonly #env: Pick<Env, "logger" | "timers">;
-  readonly #reader: Pick<DataReader, "read">;
+  readonly #reader: Pick<ReplicaDataVerifier, "read">;
   readonly #due = new Set<Replica>();
   readonly #retries = new Set<TimerHandle>();
   #isClosed = false;
 
-  constructor(env: Pick<Env, "logger" | "timers">, reader: Pick<DataReader, "read">) {
+  constructor(env: Pick<Env, "logger" | "timers">, reader: Pick<ReplicaDataVerifier, "read">) {
     this.#env = env;
     this.#reader = reader;
   }
@@ -26,7 +26,7 @@ export class CrashCheck {
     if (this.#needsCheck(replica) && this.#due.add(replica).size === 1) void this.#run();
   }
 
-  /** Starts no further checks. A check in progress ends only when the `DataReader` is closed, too. */
+  /** Starts no further checks. A check in progress ends only when the `ReplicaDataVerifier` is closed, too. */
   close(): void {
     this.#isClosed = true;
     for (const retry of this.#retries) retry.cancel();

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { noMetrics, pause } from "../../shared/env/env.js";
 import { SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import type { Replica } from "../engine/index.js";
-import { DataCheck } from "./data-check.js";
+import { PeriodicDataCheck } from "./data-check.js";
 import type { DataVerdict } from "./data-reader.js";
 
 const MINUTE_MS = 60_000;
@@ -41,7 +41,7 @@ async function rig(readMs: number, kindOf: (shardId: number) => DataVerdict["kin
       if (kind === "damaged") Object.assign(rsm, { damage: {} });
       return { kind, problem: "" };
     };
-    const check = new DataCheck({ env, files, dataDir, engine, reader: { read }, intervalMs });
+    const check = new PeriodicDataCheck({ env, files, dataDir, engine, reader: { read }, intervalMs });
     await world.run(forMs);
     const closing = check.close();
     closed.abort();

@@ -13,7 +13,7 @@ import type { Files } from "../../shared/files/port.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import { type CheckProgress, NEVER_CHECKED, readCheckProgress, writeCheckProgress } from "../datadir/check-progress.js";
 import type { Engine, Replica } from "../engine/index.js";
-import type { DataReader } from "./data-reader.js";
+import type { ReplicaDataVerifier } from "./data-reader.js";
 
 /**
  * The check waits this long after a start, so that the host can first start its replicas and catch up. It waits as long
@@ -29,11 +29,11 @@ export interface DataCheckParts {
   readonly files: Files;
   readonly dataDir: string;
   readonly engine: Pick<Engine, "replicas" | "replica">;
-  readonly reader: Pick<DataReader, "read">;
+  readonly reader: Pick<ReplicaDataVerifier, "read">;
   readonly intervalMs: number;
 }
 
-export class DataCheck {
+export class PeriodicDataCheck {
   readonly #parts: DataCheckParts;
   readonly #completed: Gauge;
   readonly #stopped = new AbortController();
@@ -58,7 +58,9 @@ export class DataCheck {
     this.#running = parts.intervalMs === 0 ? Promise.resolve() : this.#run();
   }
 
-  /** Stops the periodic check. It waits for the check in progress, so close the `DataReader` at the same time. */
+  /**
+   * Stops the periodic check. It waits for the check in progress, so close the `ReplicaDataVerifier` at the same time.
+   */
   async close(): Promise<void> {
     this.#stopped.abort();
     await this.#running;

@@ -7,7 +7,7 @@
 import { type Counter, type Env, pause } from "../../shared/env/env.js";
 import { detailOf, errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index } from "../../shared/types/ids.js";
 import { CHECK_DATA } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
@@ -30,10 +30,10 @@ interface CheckedMachine {
 const SOUND: DataVerdict = { kind: "sound", problem: "" };
 const READING: DataVerdict = { kind: "reading", problem: "" };
 
-export class DataReader {
+export class ReplicaDataVerifier {
   readonly #env: Env;
   readonly #snapshots: SnapshotStore;
-  readonly #slicer: Slicer;
+  readonly #slicer: TimeSlicer;
   readonly #damagedSnapshots: Counter;
   readonly #failures: Counter;
   readonly #closed = new AbortController();
@@ -41,7 +41,7 @@ export class DataReader {
   readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataVerdict }>();
   #queue: Promise<unknown> = Promise.resolve();
 
-  constructor(env: Env, snapshots: SnapshotStore, slicer: Slicer) {
+  constructor(env: Env, snapshots: SnapshotStore, slicer: TimeSlicer) {
     this.#env = env;
     this.#snapshots = snapshots;
     this.#slicer = slicer;

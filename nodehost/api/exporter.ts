@@ -39,7 +39,7 @@ interface Opened {
   readonly atMs: number;
 }
 
-export function exporterOf(parts: Parts): Exporter {
+export function createSnapshotExporter(parts: Parts): Exporter {
   return (replica, options) =>
     exportSnapshot(parts, replica, options.exportPath ?? "", async () => {
       return { stream: await replica.snapshotter.open(options), atMs: parts.env.wallClockMs() };

@@ -11,7 +11,7 @@ import { VERSION } from "../../shared/version.js";
 import type { Replica } from "../engine/index.js";
 import type { Parts } from "./parts.js";
 
-export class Health {
+export class HostMetricsRenderer {
   readonly #parts: Parts;
   /** The last value seen of each counter that another component keeps. The metric is increased by the difference. */
   readonly #counted = new Map<string, number>();

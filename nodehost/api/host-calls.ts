@@ -29,7 +29,7 @@ import {
   type RequestState,
   type SnapshotOptions,
 } from "../engine/index.js";
-import type { HostLevel } from "../peers/host-level.js";
+import type { HostFeatureLevel } from "../peers/host-level.js";
 import type {
   App,
   ConcurrentStateMachineFactory,
@@ -40,13 +40,13 @@ import type {
 } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
-import { Calls, completed, lookupLimitOf } from "./calls.js";
+import { Calls, completed, queryDeadlineOptions } from "./calls.js";
 import type { DataVerdict } from "./data-reader.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
-import { type ExportPart, exporterOf, type PinnedState, pinState, streamExport } from "./exporter.js";
-import { Health } from "./health.js";
+import { createSnapshotExporter, type ExportPart, type PinnedState, pinState, streamExport } from "./exporter.js";
+import { HostMetricsRenderer } from "./health.js";
 import type { HostClock } from "./host-clock.js";
-import { type ImportedReplica, type ImportReport, importInto, planImport } from "./import-replica.js";
+import { executeImportPlan, type ImportedReplica, type ImportReport, planImport } from "./import-replica.js";
 import {
   type HostInfoOptions,
   type NodeHostState,
@@ -61,15 +61,15 @@ import { type NodeHostOptions, timeoutOf } from "./options.js";
 import type { Parts } from "./parts.js";
 import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
-import { type CreateChildrenRequest, type SplitObjects, storeChildren } from "./split-children.js";
+import { type CreateChildrenRequest, type SplitObjects, storeChildReplicas } from "./split-children.js";
 import {
-  appMachine,
+  appStateMachineSpec,
   checkStart,
-  concurrentMachine,
-  memoryMachine,
-  onDiskMachine,
+  concurrentStateMachineSpec,
+  memoryStateMachineSpec,
+  onDiskStateMachineSpec,
   type ReplicaStart,
-  recordedStart,
+  readStoredStartSpec,
   startReplica,
   WITNESS,
 } from "./starts.js";
@@ -77,7 +77,7 @@ import { StateWatches, type WatchOptions } from "./state-watches.js";
 import { type ShardStats, shardStats } from "./stats.js";
 import { Uploads } from "./uploads.js";
 import { waitReady } from "./wait-ready.js";
-import { cancellable, noLongerThan } from "./waiting.js";
+import { awaitWithinTimeout, cancellable } from "./waiting.js";
 
 /**
  * Timeout of the read index before an export. It is longer than an election. A backup takes this much longer for each
@@ -121,7 +121,7 @@ export abstract class HostCalls {
   readonly #options: NodeHostOptions;
   /** @internal */
   protected readonly calls: Calls;
-  readonly #health: Health;
+  readonly #health: HostMetricsRenderer;
   readonly #watches: StateWatches;
   /** @internal */
   readonly clock: HostClock;
@@ -131,10 +131,10 @@ export abstract class HostCalls {
   protected constructor(parts: Parts, options: NodeHostOptions) {
     this.parts = parts;
     this.#options = options;
-    this.#health = new Health(parts);
+    this.#health = new HostMetricsRenderer(parts);
     this.uploads = new Uploads(parts.files, options.dataDir, () => parts.env.now());
     this.clock = parts.clock;
-    this.calls = new Calls(parts.engine, parts.env, exporterOf(parts));
+    this.calls = new Calls(parts.engine, parts.env, createSnapshotExporter(parts));
     this.#watches = new StateWatches(this.calls, parts.env, parts.engine.slicer);
   }
 
@@ -183,7 +183,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    const machine = factory === undefined ? WITNESS : memoryMachine(factory, config);
+    const machine = factory === undefined ? WITNESS : memoryStateMachineSpec(factory, config);
     return this.#start({ initialMembers, join, config, ...machine }, options);
   }
 
@@ -195,7 +195,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#start({ initialMembers, join, config, ...concurrentMachine(factory, config) }, options);
+    return this.#start({ initialMembers, join, config, ...concurrentStateMachineSpec(factory, config) }, options);
   }
 
   /**
@@ -210,7 +210,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#start({ initialMembers, join, config, ...onDiskMachine(factory, config) }, options);
+    return this.#start({ initialMembers, join, config, ...onDiskStateMachineSpec(factory, config) }, options);
   }
 
   /** Like `startReplica`, for the state machine of an app. The name of the app is stored with the replica. */
@@ -222,7 +222,7 @@ export abstract class HostCalls {
     options?: CallOptions,
   ): Promise<void> {
     this.prepareApp(app);
-    return this.#start({ initialMembers, join, config, ...appMachine(app, config) }, options);
+    return this.#start({ initialMembers, join, config, ...appStateMachineSpec(app, config) }, options);
   }
 
   /** Restarts a replica from its data on disk. `apps` must contain its app, unless it is a witness. */
@@ -232,7 +232,7 @@ export abstract class HostCalls {
     apps: ReadonlyMap<string, App>,
     options?: CallOptions,
   ): Promise<void> {
-    const recorded = recordedStart(this.parts.logDb, { shardId, replicaId }, apps);
+    const recorded = readStoredStartSpec(this.parts.logDb, { shardId, replicaId }, apps);
     this.prepareApp(apps.get(recorded.app));
     await this.#start({ initialMembers: new Map(), join: false, ...recorded }, options);
   }
@@ -259,7 +259,7 @@ export abstract class HostCalls {
    */
   removeData(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<void> {
     const { env } = this.parts;
-    return noLongerThan(env, options, "removal of data", () => this.#engine.removeData(shardId, replicaId));
+    return awaitWithinTimeout(env, options, "removal of data", () => this.#engine.removeData(shardId, replicaId));
   }
 
   /**
@@ -267,7 +267,7 @@ export abstract class HostCalls {
    */
   syncRemoveData(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<void> {
     const { env } = this.parts;
-    return noLongerThan(env, options, "removal of data", async () => {
+    return awaitWithinTimeout(env, options, "removal of data", async () => {
       await this.#engine.whenFree(shardId);
       await this.#engine.removeData(shardId, replicaId);
     });
@@ -284,10 +284,10 @@ export abstract class HostCalls {
    */
   importReplica(replica: ImportedReplica, options?: CallOptions): Promise<ImportReport> {
     const { env, files, identity } = this.parts;
-    return noLongerThan(env, options, `import from ${replica.from}`, async () => {
+    return awaitWithinTimeout(env, options, `import from ${replica.from}`, async () => {
       const plan = await planImport(files, env.crc32, replica);
       return this.#engine.whileStopped(plan.description.shardId, (shard) =>
-        importInto({ ...shard, files, hostId: identity.hostId }, replica, plan),
+        executeImportPlan({ ...shard, files, hostId: identity.hostId }, replica, plan),
       );
     });
   }
@@ -548,7 +548,7 @@ export abstract class HostCalls {
     if (cold !== undefined) await cold;
     const request = this.readIndex(shardId, options);
     await completed(request);
-    return this.calls.lookupInTurn(shardId, query, lookupLimitOf(request, options));
+    return this.calls.lookupInTurn(shardId, query, queryDeadlineOptions(request, options));
   }
 
   /** See `Calls.lookupInTurn`. @internal */
@@ -785,7 +785,7 @@ export abstract class HostCalls {
 
   /** Stores the local replicas of the new shards of a split, without starting them. @internal */
   storeChildren(objects: SplitObjects, order: CreateChildrenRequest): Promise<void> {
-    return storeChildren(this.parts, objects, order);
+    return storeChildReplicas(this.parts, objects, order);
   }
 
   /** @internal Returns the applied index of the local replica. Throws DL_ERR_SHARD_NOT_FOUND. */
@@ -819,7 +819,7 @@ export abstract class HostCalls {
   }
 
   /** @internal */
-  get level(): HostLevel {
+  get level(): HostFeatureLevel {
     return this.parts.level;
   }
 
@@ -876,7 +876,7 @@ export abstract class HostCalls {
 
   async #stop(shardId: ShardId, replicaId: ReplicaId | undefined, options: CallOptions | undefined): Promise<void> {
     const { env, leaders } = this.parts;
-    await noLongerThan(env, options, `stop of shard ${shardId}`, async () => {
+    await awaitWithinTimeout(env, options, `stop of shard ${shardId}`, async () => {
       const requeued = this.#objects?.requeueEffects?.(shardId, replicaId, timeoutOf(options));
       if (requeued !== undefined) await requeued;
       await this.#engine.stopReplica(shardId, replicaId);

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
 import { PeerClocks } from "../peers/peer-clocks.js";
-import { type Fallback, HostClock } from "./host-clock.js";
+import { type ClockFallbackSources, HostClock } from "./host-clock.js";
 
 const NOON = 1_800_000_000_000;
 const HOUR = 3_600_000;
 
-function rig(wallClockMs: number, fallback?: Fallback) {
+function rig(wallClockMs: number, fallback?: ClockFallbackSources) {
   const state = { nowMs: 1_000, wallMs: wallClockMs, warnings: 0 };
   const clock = new HostClock(
     {

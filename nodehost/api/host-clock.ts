@@ -9,7 +9,7 @@
 
 import type { Env } from "../../shared/env/env.js";
 import { oncePerMinute } from "../../shared/env/line-budget.js";
-import { machineOf, type Placed } from "../../shared/input/host-port.js";
+import { type HostLocation, machineOf } from "../../shared/input/host-port.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { PeerClocks } from "../peers/peer-clocks.js";
@@ -34,8 +34,8 @@ interface Sample {
 }
 
 /** What a host needs in order to derive a time while its masters provide none. */
-export interface Fallback {
-  readonly host: Placed & { readonly raftAddress: string };
+export interface ClockFallbackSources {
+  readonly host: HostLocation & { readonly raftAddress: string };
   readonly peers: PeerClocks;
   replica(
     shardId: ShardId,
@@ -56,12 +56,12 @@ export class HostClock {
   #samples: readonly Sample[] = [];
   #offsetMs: number;
   readonly #settlesMs: number;
-  readonly #fallback: Fallback | undefined;
+  readonly #fallback: ClockFallbackSources | undefined;
   /** True if the shards may use this host's time as it is. */
   #isTrusted: boolean;
 
   /** `fallback` is undefined for a host without masters. */
-  constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">, fallback?: Fallback) {
+  constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">, fallback?: ClockFallbackSources) {
     this.#settlesMs = env.now() + (fallback === undefined ? 0 : WAIT_MAX_MS);
     this.#fallback = fallback;
     this.#isTrusted = fallback === undefined;

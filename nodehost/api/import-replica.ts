@@ -72,7 +72,7 @@ export interface ImportPlan {
   readonly after: Membership;
 }
 
-export interface ImportPlace extends StoppedShard {
+export interface ImportDestination extends StoppedShard {
   readonly files: Files;
   readonly hostId: HostId;
 }
@@ -80,8 +80,8 @@ export interface ImportPlace extends StoppedShard {
 /**
  * Carries out a plan. The new replica is durable before old ones are removed, so an interrupted import can be repeated.
  */
-export async function importInto(
-  place: ImportPlace,
+export async function executeImportPlan(
+  place: ImportDestination,
   options: ImportedReplica,
   plan: ImportPlan,
 ): Promise<ImportReport> {
@@ -97,7 +97,7 @@ export async function importInto(
     const what = `shard ${shardId} has replica ${replaced.join(", ")} here; replace it, or use another host`;
     throw new OpError("DL_ERR_SHARD_ALREADY_EXISTS", what);
   }
-  const report = { ...reportOf(options, plan), hostId, replaced };
+  const report = { ...plannedImportReport(options, plan), hostId, replaced };
   if (options.dryRun === true) return report;
   if (!isLanded) await land(place, options, plan);
   for (const old of replaced) await place.remove(old);
@@ -105,7 +105,10 @@ export async function importInto(
 }
 
 /** Builds the report of an import that has not been carried out yet. */
-export function reportOf({ replicaId }: ImportedReplica, { description, before, after }: ImportPlan): ImportReport {
+export function plannedImportReport(
+  { replicaId }: ImportedReplica,
+  { description, before, after }: ImportPlan,
+): ImportReport {
   const { shardId, app, index, term, exportedAtMs } = description;
   const what = { shardId, replicaId, app, index, term, exportedAtMs, before, after };
   return { ...what, hostId: "", replaced: [], done: false };
@@ -126,7 +129,7 @@ export async function planImport(files: Files, crc32: Crc32, options: ImportedRe
     throw new OpError("DL_ERR_LOGDB_CORRUPT", what);
   }
   const before = header.membership;
-  const used = usedIds(before);
+  const used = usedReplicaIds(before);
   if (!members.has(replicaId)) throw invalid(`replica ${replicaId} is not among the members given`);
   for (const [id, target] of members) {
     if (used.has(id)) throw invalid(`replica id ${id} was used before; take ids above ${Math.max(...used)}`);
@@ -146,7 +149,7 @@ export async function planImport(files: Files, crc32: Crc32, options: ImportedRe
 }
 
 /** Every replica id that the shard has ever used. */
-export function usedIds(m: Membership): Set<ReplicaId> {
+export function usedReplicaIds(m: Membership): Set<ReplicaId> {
   const used = new Set(m.removed);
   for (const group of [m.voters, m.nonVotings, m.witnesses]) for (const id of group.keys()) used.add(id);
   return used;
@@ -156,7 +159,11 @@ export function usedIds(m: Membership): Set<ReplicaId> {
  * Throws unless the replica that is already stored here was imported from the same export. An interrupted or repeated
  * import may continue, but replacing any other replica with this id would let the id vote twice.
  */
-function checkSameImport({ logDb }: ImportPlace, { replicaId }: ImportedReplica, { description }: ImportPlan): void {
+function checkSameImport(
+  { logDb }: ImportDestination,
+  { replicaId }: ImportedReplica,
+  { description }: ImportPlan,
+): void {
   const { shardId, index, term } = description;
   const snapshot = logDb.state({ shardId, replicaId })?.snapshot;
   if (snapshot?.index === index && snapshot.term === term) return;
@@ -174,7 +181,7 @@ function checkOwnTarget({ members, replicaId }: ImportedReplica, hostId: HostId)
  * Stores the imported replica: first its snapshot file, complete and synced, and then its bootstrap record in the log.
  * Without that record, the import has not happened.
  */
-async function land(place: ImportPlace, options: ImportedReplica, plan: ImportPlan): Promise<void> {
+async function land(place: ImportDestination, options: ImportedReplica, plan: ImportPlan): Promise<void> {
   const { shardId, kind, app, index, term, sizeBytes } = plan.description;
   const { replicaId } = options;
   const meta = { shardId, replicaId, index, term, sizeBytes, directory: "", membership: plan.after };

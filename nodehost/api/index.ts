@@ -11,12 +11,12 @@ export {
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
 export { throwIfDirectoryRefused } from "../datadir/peer-register.js";
 export {
+  executeImportPlan,
   type ImportedReplica,
   type ImportReport,
-  importInto,
   planImport,
-  reportOf,
-  usedIds,
+  plannedImportReport,
+  usedReplicaIds,
 } from "./import-replica.js";
 export { checkMembers, checkTarget, type NodeHostOptions } from "./options.js";
-export { uploadedPath } from "./uploads.js";
+export { uploadPlaceholderPath } from "./uploads.js";

@@ -145,7 +145,7 @@ export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { ta
  * includes those that have been silent for an election timeout, so that the masters can add up short outages. That
  * timeout counts from the last stall of this process, because such a stall is no evidence against a peer.
  */
-export function missedPeers(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
+export function silentPeersForReport(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {
     const silentMs = Math.round(nowMs - heardMs);
     const isMissed = nowMs - Math.max(heardMs, engine.hosts.stalledMs) >= timeoutMs;

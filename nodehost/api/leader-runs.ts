@@ -27,7 +27,7 @@ const RETRY_MS_MAX = 30_000;
 const HEALTHY_RUN_MS = 60_000;
 
 /** Manages the `whileLeader` calls of all replicas of a host. */
-export class LeaderRuns {
+export class WhileLeaderRunners {
   readonly #env: Env;
   /** Created with the first replica that has a `whileLeader`. */
   #meter: RunMeter | undefined;

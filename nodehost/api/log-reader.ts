@@ -13,7 +13,7 @@ import { OpError } from "../../shared/errors.js";
 import type { Entry } from "../../shared/raft/block.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { heldBy, type LogQueryResult } from "../engine/index.js";
+import { type LogQueryResult, readableLogRange } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { CallOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
@@ -64,7 +64,7 @@ export class LogReader {
 
   /** The log has the entries from `firstIndex` (inclusive) to `lastIndex` (exclusive). */
   range(): { readonly firstIndex: Index; readonly lastIndex: Index } {
-    return heldBy(this.#replica);
+    return readableLogRange(this.#replica);
   }
 
   /** The durable Raft state of the replica, and its applied membership. */

@@ -11,7 +11,7 @@ import { errorOf, type RequestState } from "../engine/index.js";
 import type { Result } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
-import { type Calls, completed, lookupLimitOf } from "./calls.js";
+import { type Calls, completed, queryDeadlineOptions } from "./calls.js";
 import { noOpSession, type Session } from "./session.js";
 
 /** Proposals and reads on one replica. The methods work like those of NodeHost with the same name. */
@@ -64,7 +64,7 @@ export class NodeUser {
     if (cold !== undefined) await cold;
     const request = this.readIndex(options);
     await completed(request);
-    return this.#calls.lookupInTurn(this.shardId, query, lookupLimitOf(request, options));
+    return this.#calls.lookupInTurn(this.shardId, query, queryDeadlineOptions(request, options));
   }
 
   /** Like `NodeHost.staleRead`. */

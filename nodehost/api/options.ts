@@ -6,7 +6,7 @@ import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import { invalid, invalidConfig, mismatch, shown } from "../../shared/input/arguments.js";
+import { formatForMessage, invalid, invalidConfig, mismatch } from "../../shared/input/arguments.js";
 import { parseHostPort } from "../../shared/input/host-port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -181,7 +181,7 @@ export function checkTarget(target: Target): void {
   const given: unknown = target;
   const isText = typeof given === "string";
   if (isText && given.length <= LIMITS.wireNameCharsMax && (isHostId(given) || isAddress(given))) return;
-  const got = isText ? JSON.stringify(given.slice(0, LIMITS.wireNameCharsMax)) : shown(given);
+  const got = isText ? JSON.stringify(given.slice(0, LIMITS.wireNameCharsMax)) : formatForMessage(given);
   throw new OpError("DL_ERR_INVALID_TARGET", `got ${got}, expected a host id or host:port`);
 }
 
@@ -190,11 +190,11 @@ export function checkMembers(name: string, members: ReadonlyMap<ReplicaId, Targe
   const given: unknown = members;
   // Maps of other libraries and of other realms, such as that of a test runner, are not instances of Map.
   if (typeof given !== "object" || given === null || !("get" in given && "has" in given)) {
-    throw invalid(`${name} is ${shown(given)}, expected a Map such as new Map([[1, "host:port"]])`);
+    throw invalid(`${name} is ${formatForMessage(given)}, expected a Map such as new Map([[1, "host:port"]])`);
   }
   for (const id of members.keys()) {
     if (isSafeUint(id) && id >= 1) continue;
-    throw invalid(`${name} has the replica id ${shown(id)}, expected an integer from 1 on`);
+    throw invalid(`${name} has the replica id ${formatForMessage(id)}, expected an integer from 1 on`);
   }
 }
 

@@ -8,7 +8,7 @@ import type { QueuedCall } from "../../shared/client/hosts/call-lane.js";
 import { CallQueue } from "../../shared/client/hosts/call-queue.js";
 import type { Random } from "../../shared/env/env.js";
 import { volume } from "../../test/kit/volume.js";
-import { CallTurns, SLICE_CALLS, TURN_MS } from "../grpc/call-turns.js";
+import { CALL_START_BUDGET_MS, CALLS_PER_START_BATCH, CallStartScheduler } from "../grpc/call-turns.js";
 import { CallWindow } from "../grpc/call-window.js";
 import { seededRandom } from "../testkit/seeded-random.js";
 
@@ -44,7 +44,7 @@ class World {
   readonly #latencyMs: number;
   readonly #window = new CallWindow();
   readonly #soon: (() => void)[] = [];
-  readonly #turns = new CallTurns(
+  readonly #turns = new CallStartScheduler(
     () => this.#nowMs,
     (call) => void this.#soon.push(call),
   );
@@ -79,7 +79,10 @@ class World {
       const beganMs = this.#nowMs;
       for (const call of this.#soon.splice(0)) call();
       for (const client of this.clients) if (!client.isPaused) this.#start(client);
-      assert.ok(this.#nowMs - beganMs <= TURN_MS + (SLICE_CALLS + 1) / this.capacity, "Raft waits for too many calls");
+      assert.ok(
+        this.#nowMs - beganMs <= CALL_START_BUDGET_MS + (CALLS_PER_START_BATCH + 1) / this.capacity,
+        "Raft waits for too many calls",
+      );
       this.#answer();
     }
   }
@@ -117,7 +120,7 @@ class World {
     client.isPaused = true;
     this.#turns.run(() => {
       const startedMs = this.#nowMs;
-      for (const call of client.sent.splice(0, SLICE_CALLS / this.batch)) {
+      for (const call of client.sent.splice(0, CALLS_PER_START_BATCH / this.batch)) {
         call.startedMs = startedMs;
         this.#nowMs += this.batch / this.capacity;
         this.#running.push({ call, dueMs: this.#nowMs + this.#latencyMs });

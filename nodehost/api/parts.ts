@@ -5,14 +5,14 @@ import type { Files } from "../../shared/files/port.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
-import type { HostLevel } from "../peers/host-level.js";
-import type { PeerContacts } from "../peers/peer-contacts.js";
+import type { HostFeatureLevel } from "../peers/host-level.js";
+import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
 import type { AddressBook, Transport } from "../transport/index.js";
-import type { DataReader } from "./data-reader.js";
+import type { ReplicaDataVerifier } from "./data-reader.js";
 import type { EventHub } from "./event-hub.js";
 import type { HostClock } from "./host-clock.js";
 import type { LeaderHub } from "./leader-hub.js";
-import type { LeaderRuns } from "./leader-runs.js";
+import type { WhileLeaderRunners } from "./leader-runs.js";
 
 export interface Parts {
   readonly env: Env;
@@ -25,16 +25,16 @@ export interface Parts {
   readonly transport: Transport;
   readonly addressBook: AddressBook;
   readonly engine: Engine;
-  readonly reader: DataReader;
+  readonly reader: ReplicaDataVerifier;
   readonly leaders: LeaderHub;
-  readonly leaderRuns: LeaderRuns;
+  readonly leaderRuns: WhileLeaderRunners;
   /**
    * The warnings about state machines that were already logged. All replicas of an app would repeat the same warnings.
    */
   readonly machineWarnings: Set<string>;
   readonly events: EventHub;
-  readonly contacts: PeerContacts;
-  readonly level: HostLevel;
+  readonly contacts: PeerConnectivityCheck;
+  readonly level: HostFeatureLevel;
   readonly clock: HostClock;
   /**
    * Replaces the host's deployment id, after storing the new id durably. Defined only if the host has the default id

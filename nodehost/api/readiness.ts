@@ -29,7 +29,7 @@ const LEADERLESS_TIMEOUTS = 3;
  * How long the host stays unready for a problem whose cause may be a peer and not this host. It is longer than the
  * usual DNS cache time of 30 s.
  */
-export const UNCERTAIN_WAIT_MS = 60_000;
+export const PEER_PROBLEM_WAIT_MS = 60_000;
 const NAMED_MAX = 20;
 /** Faults of replicas that are no longer members of their shard. */
 const LEFT = ["removed", "superseded"];
@@ -126,7 +126,7 @@ export class Readiness {
     const peers = [...this.#peers];
     const problems = peers.map((peer) => engine.reachability.problemOf(peer)).filter((problem) => problem !== "");
     // A replica catches up through its leader alone, but needs the other followers once that leader stops.
-    const waitsForPeer = env.now() - this.#sinceMs < UNCERTAIN_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
+    const waitsForPeer = env.now() - this.#sinceMs < PEER_PROBLEM_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
     if (lines.length > 0 || waitsForPeer) {
       const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more replicas`] : [];
       this.#why = [...lines.slice(0, NAMED_MAX), ...more, ...problems.slice(0, NAMED_MAX)].join("\n");
@@ -197,7 +197,7 @@ export class Readiness {
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));
-    return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : UNCERTAIN_WAIT_MS;
+    return isIsolated || isCutOffFromLeader ? Number.POSITIVE_INFINITY : PEER_PROBLEM_WAIT_MS;
   }
 
   /**

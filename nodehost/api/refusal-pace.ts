@@ -7,7 +7,7 @@ import type { Timers } from "../../shared/env/env.js";
 
 const IMMEDIATE_MAX = 64;
 
-export class RefusalPace {
+export class RejectionThrottle {
   readonly #timers: Pick<Timers, "soon">;
   #count = 0;
   #nextTurn: Promise<void> | undefined;

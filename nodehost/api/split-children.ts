@@ -53,7 +53,11 @@ const FIRST_TERM = 1;
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
 /** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
-export async function storeChildren(parts: Parts, objects: SplitObjects, order: CreateChildrenRequest): Promise<void> {
+export async function storeChildReplicas(
+  parts: Parts,
+  objects: SplitObjects,
+  order: CreateChildrenRequest,
+): Promise<void> {
   const { parentShardId: shardId, splitId, children } = order;
   const { engine, logDb, env } = parts;
   const [replica, split] = [engine.replica(shardId), objects.splitOf(shardId)];

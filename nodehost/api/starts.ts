@@ -6,31 +6,31 @@
 import { backoffMs } from "../../shared/backoff.js";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../shared/errors.js";
-import { shown } from "../../shared/input/arguments.js";
+import { formatForMessage } from "../../shared/input/arguments.js";
 import { logFieldsOf } from "../../shared/text/thrown.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import {
-  asGiven,
   completeConfig,
   type Engine,
   type Replica,
   type ReplicaConfig,
   type StartSpec,
+  toUserConfig,
 } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import {
   type App,
   type ConcurrentStateMachineFactory,
-  checkMachine,
-  createMachine,
-  type Machine,
+  checkStateMachineMethods,
+  createAppStateMachine,
   type MachinePlace,
   type OnDiskStateMachineFactory,
   type StateMachineFactory,
+  type StateMachineWithKind,
   type WhileLeader,
 } from "../rsm/index.js";
 import { Calls } from "./calls.js";
-import { exporterOf } from "./exporter.js";
+import { createSnapshotExporter } from "./exporter.js";
 import { checkMembers, checkTarget } from "./options.js";
 import type { Parts } from "./parts.js";
 import { warn } from "./warn.js";
@@ -47,25 +47,28 @@ export interface ReplicaStart extends Omit<StartSpec, "config"> {
 /** Creates the state machine of a replica. `app` is "" if it was not started by the name of an app. */
 type MachineSpec = Pick<ReplicaStart, "app" | "kind" | "make" | "whileLeader">;
 
-export function memoryMachine(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
-  return appMachine({ name: "", kind: "memory", create }, config);
+export function memoryStateMachineSpec(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
+  return appStateMachineSpec({ name: "", kind: "memory", create }, config);
 }
 
-export function concurrentMachine(create: ConcurrentStateMachineFactory, config: ReplicaConfig): MachineSpec {
-  return appMachine({ name: "", kind: "concurrent", create }, config);
+export function concurrentStateMachineSpec(create: ConcurrentStateMachineFactory, config: ReplicaConfig): MachineSpec {
+  return appStateMachineSpec({ name: "", kind: "concurrent", create }, config);
 }
 
-export function onDiskMachine(create: OnDiskStateMachineFactory, config: ReplicaConfig): MachineSpec {
-  return appMachine({ name: "", kind: "onDisk", create }, config);
+export function onDiskStateMachineSpec(create: OnDiskStateMachineFactory, config: ReplicaConfig): MachineSpec {
+  return appStateMachineSpec({ name: "", kind: "onDisk", create }, config);
 }
 
-export function appMachine(app: App, config: ReplicaConfig): MachineSpec {
+export function appStateMachineSpec(app: App, config: ReplicaConfig): MachineSpec {
   const given: unknown = app.whileLeader;
   if (given !== undefined && typeof given !== "function") {
-    throw new OpError("DL_ERR_APP_INVALID", `whileLeader of app "${app.name}" is ${shown(given)}, expected a function`);
+    throw new OpError(
+      "DL_ERR_APP_INVALID",
+      `whileLeader of app "${app.name}" is ${formatForMessage(given)}, expected a function`,
+    );
   }
   const whileLeader = app.whileLeader?.bind(app);
-  return { app: app.name, kind: app.kind, make: (place) => createMachine(app, config, place), whileLeader };
+  return { app: app.name, kind: app.kind, make: (place) => createAppStateMachine(app, config, place), whileLeader };
 }
 
 export const WITNESS: MachineSpec = { app: "", kind: "witness", make: undefined };
@@ -75,7 +78,7 @@ export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initi
   checkMembers("initialMembers", initialMembers);
   const given: unknown = config;
   if (typeof given === "object" && given !== null) return;
-  throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${shown(given)}, expected { shardId, replicaId }`);
+  throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${formatForMessage(given)}, expected { shardId, replicaId }`);
 }
 
 export async function startReplica(parts: Parts, start: ReplicaStart): Promise<void> {
@@ -103,9 +106,9 @@ export async function startReplica(parts: Parts, start: ReplicaStart): Promise<v
  */
 function checkedMake(
   { env, machineWarnings }: Parts,
-  make: (place: MachinePlace) => Promise<Machine>,
+  make: (place: MachinePlace) => Promise<StateMachineWithKind>,
   { shardId, replicaId }: Pick<ReplicaConfig, "shardId" | "replicaId">,
-): (place: MachinePlace) => Promise<Machine> {
+): (place: MachinePlace) => Promise<StateMachineWithKind> {
   return async (place) => {
     const made = await make(place).catch((error: unknown) => {
       const thrown = isOpError(error) ? error.cause : error;
@@ -114,7 +117,7 @@ function checkedMake(
       }
       throw error;
     });
-    const warning = checkMachine(made);
+    const warning = checkStateMachineMethods(made);
     if (warning !== undefined && !machineWarnings.has(warning)) {
       machineWarnings.add(warning);
       warn(env.logger, { shardId, replicaId }, warning);
@@ -124,7 +127,7 @@ function checkedMake(
 }
 
 function leaderRunsOf(parts: Parts, whileLeader: WhileLeader): (replica: Replica) => void {
-  const calls = new Calls(parts.engine, parts.env, exporterOf(parts));
+  const calls = new Calls(parts.engine, parts.env, createSnapshotExporter(parts));
   return (replica) => parts.leaderRuns.attach(replica, whileLeader, calls);
 }
 
@@ -133,7 +136,7 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
   let lost: Promise<void> | undefined;
   const noting =
     make &&
-    (async (place: MachinePlace): Promise<Machine> => {
+    (async (place: MachinePlace): Promise<StateMachineWithKind> => {
       const made = await make(place);
       lost = made.machine.lost;
       return made;
@@ -227,7 +230,7 @@ function nameOf({ shardId, replicaId }: Replica): { readonly shardId: ShardId; r
  * Reads the app and configuration with which a replica was first started. Throws DL_ERR_SHARD_NOT_BOOTSTRAPPED or
  * DL_ERR_APP_UNKNOWN.
  */
-export function recordedStart(
+export function readStoredStartSpec(
   logDb: LogDb,
   key: { readonly shardId: ShardId; readonly replicaId: ReplicaId },
   apps: ReadonlyMap<string, App>,
@@ -236,12 +239,12 @@ export function recordedStart(
   const found = logDb.state(key);
   if (found === undefined) throw new OpError("DL_ERR_SHARD_NOT_BOOTSTRAPPED", `shard ${shardId}`);
   const { bootstrap } = found;
-  const config: ReplicaConfig = { ...asGiven(JSON.parse(bootstrap.config)), shardId, replicaId };
+  const config: ReplicaConfig = { ...toUserConfig(JSON.parse(bootstrap.config)), shardId, replicaId };
   if (bootstrap.kind === "witness") return { ...WITNESS, config };
   const app = apps.get(bootstrap.app);
   if (app === undefined) {
     const known = [...apps.keys()].join(", ");
     throw new OpError("DL_ERR_APP_UNKNOWN", `shard ${shardId} runs ${bootstrap.app}, this host has ${known}`);
   }
-  return { ...appMachine(app, config), config };
+  return { ...appStateMachineSpec(app, config), config };
 }

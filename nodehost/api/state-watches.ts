@@ -17,9 +17,9 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { isBytes } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { LookUp } from "../../shared/objects/port.js";
+import type { MemoryLimitedQuery } from "../../shared/objects/port.js";
 import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
@@ -65,7 +65,7 @@ export interface WatchOptions extends CallOptions {
    * A wrapper around each query. Readers whose answers wait in this host's memory use it to limit that memory.
    * @internal
    */
-  readonly lookUp?: LookUp;
+  readonly lookUp?: MemoryLimitedQuery;
 }
 
 type Step = IteratorResult<WatchedValue<unknown>, undefined>;
@@ -149,13 +149,13 @@ export class StateWatches {
   #count = 0;
   /** The number of watches that pause because of the cost of their query. */
   #pacedCount = 0;
-  readonly #slicer: Slicer;
+  readonly #slicer: TimeSlicer;
   /** Resolves when all costly queries that wait now have run. */
   #costlyTail: Promise<unknown> = Promise.resolve();
   /** Only set while there are watches. */
   #timer: TimerHandle | undefined;
 
-  constructor(calls: Calls, env: Pick<Env, "now" | "timers">, slicer: Slicer) {
+  constructor(calls: Calls, env: Pick<Env, "now" | "timers">, slicer: TimeSlicer) {
     this.#slicer = slicer;
     this.#calls = calls;
     this.#env = env;
@@ -230,7 +230,7 @@ export class StateWatches {
     if (reader.end !== "left") throw reader.end;
   }
 
-  #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: LookUp): Promise<unknown> {
+  #askInTurn(replica: Replica, query: unknown, reader: Reader, lookUp: MemoryLimitedQuery): Promise<unknown> {
     const ask = (): unknown => this.#ask(replica, query, reader);
     // Most changes of a shard concern other objects than the watched one, and the query then returns UNCHANGED at no
     // cost. Such queries must not wait behind costly queries.
@@ -241,7 +241,7 @@ export class StateWatches {
 
   /**
    * Runs a costly query as background work. Only one such query at a time waits in the queue of the scheduler
-   * (`Slicer`), so that a thousand of them do not starve other background work, such as a snapshot.
+   * (`TimeSlicer`), so that a thousand of them do not starve other background work, such as a snapshot.
    */
   #askInBackground(ask: () => unknown): Promise<unknown> {
     const turn = this.#costlyTail.then(() => this.#slicer.nextStep("background"));

@@ -5,7 +5,7 @@
  * Invariant: an upload becomes a valid export only with its last piece, which writes the description (export.json).
  */
 import * as path from "node:path";
-import { OpError, typedDiskError } from "../../shared/errors.js";
+import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT, parseExport } from "../datadir/exported.js";
@@ -15,7 +15,7 @@ import { writeDurably } from "../datadir/host-dir.js";
 const IDLE_MS_MAX = 24 * 3_600_000;
 
 /** The placeholder that a restore request has instead of a directory, if its export was uploaded to this host. */
-export function uploadedPath(shardId: ShardId): string {
+export function uploadPlaceholderPath(shardId: ShardId): string {
   return `/(uploaded)/shard-${shardId}`;
 }
 
@@ -56,7 +56,7 @@ export class Uploads {
       await this.#store(piece);
     } catch (error) {
       await this.remove(shardId);
-      throw typedDiskError(error, this.directoryOf(shardId));
+      throw toDiskOpError(error, this.directoryOf(shardId));
     }
   }
 

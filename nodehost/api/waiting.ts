@@ -1,6 +1,6 @@
 /** Time limits and cancellation for calls that are not requests to a shard. */
 import { type Env, pause, type TimerHandle } from "../../shared/env/env.js";
-import { OpError, type Outcome, typedDiskError } from "../../shared/errors.js";
+import { OpError, type Outcome, toDiskOpError } from "../../shared/errors.js";
 import { MachineFailure } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
 import { timeoutOf } from "./options.js";
@@ -28,7 +28,7 @@ export async function cancellable<T>(
     signal.throwIfAborted();
     return await Promise.race([work(signal), left.over]);
   } catch (error) {
-    throw typedError(error, what, "rejected");
+    throw convertStorageOrStateMachineError(error, what, "rejected");
   } finally {
     deadline.end();
     left.end();
@@ -39,7 +39,7 @@ export async function cancellable<T>(
  * Waits for work that cannot be canceled. At a timeout or cancellation the caller stops waiting, and the outcome is
  * `unknown`. No time limit without `timeoutMs`. Disk and state machine errors become OpErrors.
  */
-export async function noLongerThan<T>(
+export async function awaitWithinTimeout<T>(
   env: Env,
   options: CallOptions | undefined,
   what: string,
@@ -49,7 +49,7 @@ export async function noLongerThan<T>(
     try {
       return await work();
     } catch (error) {
-      throw typedError(error, what, "unknown");
+      throw convertStorageOrStateMachineError(error, what, "unknown");
     }
   };
   if (options?.timeoutMs === undefined && options?.signal === undefined) return run();
@@ -89,11 +89,11 @@ function leftBehind(env: Env, signal: AbortSignal): { readonly over: Promise<nev
 }
 
 /** Converts errors of the disk or of a state machine to OpErrors. */
-export function typedError(error: unknown, what: string, outcome: Outcome): unknown {
+export function convertStorageOrStateMachineError(error: unknown, what: string, outcome: Outcome): unknown {
   if (error instanceof MachineFailure) {
     return new OpError("DL_ERR_REPLICA_FENCED", `${what}: ${error.message}`, { cause: error });
   }
-  return typedDiskError(error, what, outcome);
+  return toDiskOpError(error, what, outcome);
 }
 
 /** Resolves after `forMs`. Rejects with DL_ERR_CANCELED (outcome `rejected`) when the signal aborts. */

@@ -1,6 +1,6 @@
 /** Warnings about the set-up of a host, which its owner must see even if the host has no log. */
 import type { Logger } from "../../shared/env/env.js";
-import { isUnread } from "../../shared/env/fallback-logger.js";
+import { isDefaultLogger } from "../../shared/env/fallback-logger.js";
 
 /**
  * Logs a warning, or emits it as a process warning if the host has no log. A process warning has no fields, so the
@@ -8,6 +8,6 @@ import { isUnread } from "../../shared/env/fallback-logger.js";
  */
 export function warn(logger: Logger | undefined, fields: object, text: string): void {
   const cause = "why" in fields ? ` (${fields.why}; pass a logger for details)` : "";
-  if (logger === undefined || isUnread(logger)) process.emitWarning(text + cause, "DrumlineWarning");
+  if (logger === undefined || isDefaultLogger(logger)) process.emitWarning(text + cause, "DrumlineWarning");
   else logger.warn(fields, text);
 }

@@ -7,7 +7,7 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { Hosts, KV } from "../../test/kit/hosts.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
-import { FullestDisk } from "../agent/fullest-disk.js";
+import { DiskSpaceMeter } from "../agent/fullest-disk.js";
 import { isOpError } from "../index.js";
 
 for (const part of ["", "wal"]) {
@@ -30,7 +30,7 @@ for (const part of ["", "wal"]) {
 test("reports continue with the last known free space", async () => {
   const dataDir = join(await tempDir(), "data");
   const files = createRealFiles();
-  const disk = new FullestDisk(files, { dataDir });
+  const disk = new DiskSpaceMeter(files, { dataDir });
   await assert.rejects(disk.space(), { code: "ENOENT" });
   await files.makeDirectory(dataDir);
   const { sizeBytes } = await disk.space();

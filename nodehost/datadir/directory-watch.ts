@@ -7,7 +7,7 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { dataPaths } from "./data-paths.js";
-import { IDENTITY } from "./host-dir.js";
+import { IDENTITY_FILE_NAME } from "./host-dir.js";
 
 const POLL_MS = 5_000;
 
@@ -32,7 +32,7 @@ export class DirectoryWatch {
     onGone: (error: OpError) => void,
   ) {
     const { logDb, wal } = dataPaths(directory);
-    this.#paths = [path.join(directory.dataDir, IDENTITY), ...(directory.hasOwnLog ? [] : [logDb, wal])];
+    this.#paths = [path.join(directory.dataDir, IDENTITY_FILE_NAME), ...(directory.hasOwnLog ? [] : [logDb, wal])];
     this.#files = files;
     this.#onGone = onGone;
     this.#timer = env.timers.every(POLL_MS, () => {

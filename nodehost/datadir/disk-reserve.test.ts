@@ -5,7 +5,7 @@ import type { Files } from "../../shared/files/port.js";
 import type { ReserveState } from "../../shared/types/disk-state.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { DiskReserve, startOnReserve } from "./disk-reserve.js";
+import { DiskReserve, writeReleasingReserveIfFull } from "./disk-reserve.js";
 import { writeDurably } from "./host-dir.js";
 
 const MIB = 1024 * 1024;
@@ -41,7 +41,9 @@ class Host {
   }
 
   async restart(): Promise<void> {
-    await startOnReserve(this.files, "/data", () => writeDurably(this.files, "/data", "host.json", Buffer.of(1)));
+    await writeReleasingReserveIfFull(this.files, "/data", () =>
+      writeDurably(this.files, "/data", "host.json", Buffer.of(1)),
+    );
     this.reserve = this.#newReserve();
   }
 

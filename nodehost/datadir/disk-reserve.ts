@@ -13,7 +13,12 @@ import type { Env, Gauge, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isDiskFull } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
-import { type DiskState, keptFreeBytes, type ReserveState, reservePart } from "../../shared/types/disk-state.js";
+import {
+  clampReserveBytes,
+  type DiskState,
+  type ReserveState,
+  reservedFreeBytes,
+} from "../../shared/types/disk-state.js";
 import type { DataPlace } from "./data-paths.js";
 
 export const RESERVE_FILE = "reserve";
@@ -37,7 +42,11 @@ const POLL_MS = { min: 25, max: 1_000, onReserve: 250 };
 const RETRY_MS = 5_000;
 
 /** Runs the first write of a starting host. If the disk is full, deletes the reserve file to make space for it. */
-export async function startOnReserve<T>(files: Files, dataDir: string, write: () => Promise<T>): Promise<T> {
+export async function writeReleasingReserveIfFull<T>(
+  files: Files,
+  dataDir: string,
+  write: () => Promise<T>,
+): Promise<T> {
   const release = (): Promise<void> => files.remove(join(dataDir, RESERVE_FILE));
   if (!(await files.exists(join(dataDir, RESERVE_FILE)))) return await write();
   if ((await files.freeBytes(dataDir).catch(() => 0)) < STARVED_BYTES) await release();
@@ -106,8 +115,8 @@ export class DiskReserve {
     // Some file systems do not report their size.
     if (sizeBytes === 0) return POLL_MS.max;
     if (this.#isInUse === undefined) await this.#measure();
-    const keptFree = keptFreeBytes(sizeBytes);
-    const wholeFile = reservePart(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
+    const keptFree = reservedFreeBytes(sizeBytes);
+    const wholeFile = clampReserveBytes(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
     const usable = freeBytes + this.#fileBytes;
     const roomBytes = usable - keptFree - wholeFile;
     // The margin also applies to the first poll. Otherwise a mere restart would let writes resume.

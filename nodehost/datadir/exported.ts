@@ -6,7 +6,7 @@
  * Invariant: an export is complete or does not exist, because it is written under a temporary name and renamed last.
  */
 import * as path from "node:path";
-import { errorText, OpError, typedDiskError } from "../../shared/errors.js";
+import { errorText, OpError, toDiskOpError } from "../../shared/errors.js";
 import { type Files, readWhole } from "../../shared/files/port.js";
 import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/types/ids.js";
 import type { MachineKind } from "../logdb/port.js";
@@ -57,7 +57,7 @@ export async function writeExport(
     return whole;
   } catch (error) {
     await files.remove(temporary).catch(() => {});
-    throw typedDiskError(error, directory);
+    throw toDiskOpError(error, directory);
   }
 }
 

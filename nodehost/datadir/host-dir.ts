@@ -13,7 +13,7 @@ import { resolve } from "node:path";
 import { promisify } from "node:util";
 import { tryLock } from "fs-native-extensions";
 import type { Env } from "../../shared/env/env.js";
-import { isDiskFull, OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { isDiskFull, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
 import { type Files, readWhole } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { isError } from "../../shared/kinds.js";
@@ -62,7 +62,7 @@ export interface DirectoryLock {
 export const DEFAULT_DEPLOYMENT_ID = 1;
 
 /** Name of the identity file. It is replaced as a whole at each start. DirectoryWatch checks that it still exists. */
-export const IDENTITY = "host.json";
+export const IDENTITY_FILE_NAME = "host.json";
 
 /**
  * Locks the directory for this process. Throws DL_ERR_DIRECTORY_LOCKED, which names the process that holds the lock.
@@ -99,7 +99,7 @@ async function holderOf(handle: fs.FileHandle): Promise<string> {
 }
 
 /** Adds the file's owner and mode to a permission error (EACCES, EPERM). Returns other errors unchanged. */
-export async function withOwner(error: unknown): Promise<unknown> {
+export async function explainPermissionError(error: unknown): Promise<unknown> {
   const code = systemCode(error);
   if ((code !== "EACCES" && code !== "EPERM") || !(isError(error) && "path" in error)) return error;
   let place = path.resolve(String(error.path));
@@ -118,7 +118,7 @@ export async function withOwner(error: unknown): Promise<unknown> {
 
 /** Reads the identity of a directory. Undefined if the directory is new. */
 export async function readIdentity(files: Files, dataDir: string): Promise<IdentityFile | undefined> {
-  const file = path.join(dataDir, IDENTITY);
+  const file = path.join(dataDir, IDENTITY_FILE_NAME);
   if (!(await files.exists(file))) return undefined;
   const text = Buffer.from(await readWhole(files, file)).toString("utf8");
   let parsed: unknown;
@@ -180,12 +180,12 @@ export async function storeDeployment(files: Files, dataDir: string, deploymentI
 
 async function existingIdentity(files: Files, dataDir: string): Promise<IdentityFile> {
   const found = await readIdentity(files, dataDir);
-  if (found === undefined) throw new OpError("DL_ERR_DATA_LOST", `${path.join(dataDir, IDENTITY)} is gone`);
+  if (found === undefined) throw new OpError("DL_ERR_DATA_LOST", `${path.join(dataDir, IDENTITY_FILE_NAME)} is gone`);
   return found;
 }
 
 function writeIdentity(files: Files, dataDir: string, identity: IdentityFile): Promise<void> {
-  return writeDurably(files, dataDir, IDENTITY, Buffer.from(`${JSON.stringify(identity, null, 2)}\n`));
+  return writeDurably(files, dataDir, IDENTITY_FILE_NAME, Buffer.from(`${JSON.stringify(identity, null, 2)}\n`));
 }
 
 /**
@@ -196,7 +196,7 @@ export async function writeDurably(files: Files, directory: string, name: string
   try {
     await replaceFile(files, directory, name, bytes);
   } catch (error) {
-    throw typedDiskError(error, path.join(directory, name));
+    throw toDiskOpError(error, path.join(directory, name));
   }
 }
 

@@ -9,7 +9,7 @@ import type { Files } from "../../shared/files/port.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import { type MachinePlace, replicaDirectoryName } from "../rsm/index.js";
 
-export class MachineDirectories {
+export class StateMachineDirectories {
   readonly #files: Files;
   readonly #directory: string;
 

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import type { Hello } from "../transport/index.js";
-import { MovedHosts } from "./moved-hosts.js";
+import { HostMoveVerifier } from "./moved-hosts.js";
 
 const EARLIER = { raftAddress: "old:1", nonce: "first" };
 
@@ -35,7 +35,7 @@ function examined(answers: { nonce: string | undefined }, known = true) {
     flush: () => {},
     ...(known ? { peerAt: () => (answers.nonce === undefined ? undefined : hello(answers.nonce, "old:1")) } : {}),
   };
-  const moved = new MovedHosts({ ...createRealEnv(), now: () => nowMs }, line);
+  const moved = new HostMoveVerifier({ ...createRealEnv(), now: () => nowMs }, line);
   const at = (ms: number, newcomer = hello("second")): string => {
     nowMs = ms;
     try {

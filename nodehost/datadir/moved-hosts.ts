@@ -29,7 +29,7 @@ export interface EarlierIncarnation {
 
 type ProbeTransport = Pick<Transport, "beat" | "flush" | "peerAt">;
 
-export class MovedHosts {
+export class HostMoveVerifier {
   readonly #env: Env;
   readonly #transport: ProbeTransport;
   /** When each new process first tried to connect, by the nonce of its incarnation. */

@@ -23,7 +23,7 @@ import {
   type ReplicaId,
   type ShardId,
 } from "../../shared/types/ids.js";
-import type { DirectoryRefusal, PeerMemory } from "../engine/index.js";
+import type { DirectoryRefusal, PeerRecordStore } from "../engine/index.js";
 import type { Hello } from "../transport/port.js";
 import type { EarlierIncarnation } from "./moved-hosts.js";
 import { RowFile, type RowFileOptions } from "./row-file.js";
@@ -55,7 +55,7 @@ interface Origin {
   saved: boolean;
 }
 
-export interface RegisterSelf {
+export interface LocalHostIdentity {
   readonly hostId: HostId;
   readonly dataSetId: DataSetId;
   readonly counter: number;
@@ -63,8 +63,8 @@ export interface RegisterSelf {
   readonly deploymentId: number;
 }
 
-export class PeerRegister implements PeerMemory {
-  readonly #self: RegisterSelf;
+export class PeerRegister implements PeerRecordStore {
+  readonly #self: LocalHostIdentity;
   readonly #rows: RowFile;
   readonly #env: Env;
   readonly #hosts = new Map<DataSetId, Known>();
@@ -76,7 +76,7 @@ export class PeerRegister implements PeerMemory {
   readonly #grown = new Set<DataSetId>();
   readonly #ticker: TimerHandle;
 
-  constructor(self: RegisterSelf, rows: RowFile, env: Env) {
+  constructor(self: LocalHostIdentity, rows: RowFile, env: Env) {
     this.#self = self;
     this.#rows = rows;
     this.#env = env;
@@ -152,7 +152,7 @@ export class PeerRegister implements PeerMemory {
     return true;
   }
 
-  // Replicas (PeerMemory).
+  // Replicas (PeerRecordStore).
 
   originOf(shardId: ShardId, replicaId: ReplicaId): Origin | undefined {
     return this.#replicas.get(shardId)?.get(replicaId);

@@ -10,7 +10,7 @@
  */
 import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { OpError, typedDiskError } from "../../shared/errors.js";
+import { OpError, toDiskOpError } from "../../shared/errors.js";
 import { type FileHandle, type Files, readWhole } from "../../shared/files/port.js";
 import { writeDurably } from "./host-dir.js";
 
@@ -107,7 +107,7 @@ export class RowFile {
       await handle.write(bytes, at);
       await handle.sync();
     } catch (error) {
-      throw typedDiskError(error, this.#file);
+      throw toDiskOpError(error, this.#file);
     }
   }
 

@@ -12,7 +12,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import type { Replica } from "./replica.js";
 
-export class AbandonedMachines {
+export class AbandonedStateMachines {
   readonly #env: Pick<Env, "timers" | "logger">;
   /**
    * For each abandoned on-disk state machine, a promise that resolves when it has closed. The promises never reject.

@@ -14,9 +14,9 @@ import type { ApplyTrouble } from "../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { Damage } from "../rsm/index.js";
 import type { Hello } from "../transport/port.js";
-import { DamageCase } from "./applying/damage-case.js";
-import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
-import { UnreadyCase } from "./applying/unready-case.js";
+import { DamagedReplicaTracker } from "./applying/damage-case.js";
+import { ApplyDiagnosis, type ApplyMeasurements } from "./applying/diagnosis.js";
+import { UnreadyReplicaTracker } from "./applying/unready-case.js";
 import type { Replica, TurnPorts } from "./replica.js";
 
 const POLL_MS = 500;
@@ -43,14 +43,14 @@ const OPENING_CASES_MAX = 32;
 const OPENING_STALLED_MS = 5_000;
 
 interface Case {
-  readonly diagnosis: Diagnosis;
+  readonly diagnosis: ApplyDiagnosis;
   /** Set once the state machine is damaged. It is then used instead of `diagnosis`. */
-  damaged?: DamageCase;
-  unready?: UnreadyCase | undefined;
+  damaged?: DamagedReplicaTracker;
+  unready?: UnreadyReplicaTracker | undefined;
   nextHandOverMs: TimeMs;
 }
 
-export class ApplyWatch {
+export class ApplyProgressMonitor {
   /** True until clients can reach this host. */
   isOpening = false;
   readonly #ports: TurnPorts;
@@ -90,7 +90,7 @@ export class ApplyWatch {
     for (const replica of this.#replicas.values()) {
       const mayAsk = isStalled || this.#cases.size < OPENING_CASES_MAX || replica.rsm.isUnchecked === true;
       if (!(isSuspect(replica, nowMs) || (mayAsk && this.#isUnready(replica))) || this.#cases.has(replica)) continue;
-      this.#cases.set(replica, { diagnosis: new Diagnosis(), nextHandOverMs: 0 });
+      this.#cases.set(replica, { diagnosis: new ApplyDiagnosis(), nextHandOverMs: 0 });
     }
   }
 
@@ -168,7 +168,7 @@ export class ApplyWatch {
   #pollUnready(replica: Replica, open: Case, nowMs: TimeMs): void {
     const { rsm } = replica;
     const lasts = (): boolean => replica.serving && this.#isUnready(replica);
-    open.unready = lasts() ? (open.unready ?? new UnreadyCase(rsm.applied)) : undefined;
+    open.unready = lasts() ? (open.unready ?? new UnreadyReplicaTracker(rsm.applied)) : undefined;
     const successors = open.unready?.poll(rsm.applied, this.#runningMs(nowMs)) ?? [];
     replica.deferToReady(successors.length > 0);
     if (successors.length === 0 || replica.raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
@@ -183,7 +183,7 @@ export class ApplyWatch {
 
   #pollDamaged(replica: Replica, open: Case, damage: Damage, nowMs: TimeMs): void {
     const { shardId, replicaId, raft, rsm, trouble } = replica;
-    open.damaged ??= new DamageCase(rsm.applied, this.#runningMs(nowMs));
+    open.damaged ??= new DamagedReplicaTracker(rsm.applied, this.#runningMs(nowMs));
     open.damaged.poll(damage, rsm.applied, this.#runningMs(nowMs));
     if (damage.verdict === "undecided") return;
     const isHalted = rsm.isHalted === true;
@@ -224,7 +224,7 @@ export class ApplyWatch {
     else logger.warn({ shardId, replicaId, waiting: replica.waiting }, "the replica does not keep up with its shard");
   }
 
-  #handOver(replica: Replica, open: Case, symptoms: Symptoms): void {
+  #handOver(replica: Replica, open: Case, symptoms: ApplyMeasurements): void {
     const successors = open.diagnosis.successors(symptoms);
     if (successors.length === 0) return;
     const { kind } = open.diagnosis;
@@ -263,7 +263,7 @@ function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
   return raft.commit > rsm.applied || rsm.damage !== undefined || applyDelay?.isOftenLate(nowMs) === true;
 }
 
-function symptomsOf({ raft, rsm, applyDelay, lacksRoom, isHoldingBack }: Replica, nowMs: TimeMs): Symptoms {
+function symptomsOf({ raft, rsm, applyDelay, lacksRoom, isHoldingBack }: Replica, nowMs: TimeMs): ApplyMeasurements {
   return {
     applied: rsm.applied,
     lastIndex: Math.max(rsm.applied + 1, rsm.updatingTo ?? 0),

@@ -8,7 +8,7 @@ import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import { completeConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import { returnDiskOnly } from "./disk/return-disk.js";
+import { releaseUnusedLogSpace } from "./disk/return-disk.js";
 import { appendDurably } from "./start.js";
 
 /**
@@ -23,7 +23,7 @@ export async function compactStopped(ports: ReplicaPorts, key: ReplicaKey): Prom
   if (damage !== undefined) throw new OpError("DL_ERR_LOGDB_CORRUPT", `shard ${shardId}: ${damage}`);
   const recorded: ReplicaConfig = { ...JSON.parse(bootstrap.config), shardId, replicaId };
   const index = (snapshot?.index ?? 0) - completeConfig(recorded).compactionOverhead;
-  if (index < first) return returnDiskOnly(ports, { ...key, first });
+  if (index < first) return releaseUnusedLogSpace(ports, { ...key, first });
   await appendDurably(ports, { ...key, compactTo: index });
   ports.events({ type: "logCompacted", shardId, replicaId, index });
   await ports.logDb.returnDisk();

@@ -4,9 +4,9 @@
  * leadership (`avoidLeadership` in nodehost/raft/timers.ts), until the drain ends.
  */
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import { kindOf, LeaderSpread, type Restarts } from "./leader-spread.js";
+import { type HostRestartSource, LeaderSpread, shardActivityOf } from "./leader-spread.js";
 import type { Replica } from "./replica.js";
-import { bestTarget } from "./requests/leader-transfer.js";
+import { bestTransferTarget } from "./requests/leader-transfer.js";
 import { RequestState } from "./requests/requests.js";
 
 const CONCURRENT_TRANSFERS = 64;
@@ -16,7 +16,7 @@ export interface DrainPorts {
   /** Times out the request at its deadline. */
   readonly watch: (request: RequestState) => void;
   readonly ready: (replica: Replica) => void;
-  readonly hosts: Restarts;
+  readonly hosts: HostRestartSource;
 }
 
 /** Result of a drain for the shards that the host led. */
@@ -104,10 +104,10 @@ interface Move {
 /** Tries to transfer the leadership to one voter after another. Returns true if another replica now leads. */
 async function moveOne(replica: Replica, { endMs, signal, spread, ports }: Move): Promise<boolean> {
   const tried = new Set<number>();
-  const kind = kindOf(replica);
+  const kind = shardActivityOf(replica);
   while (leads(replica) && ports.now() < endMs && signal?.aborted !== true) {
     const status = replica.status();
-    const target = bestTarget(status, { tried, compare: (a, b) => spread.compare(kind, a, b) });
+    const target = bestTransferTarget(status, { tried, compare: (a, b) => spread.compare(kind, a, b) });
     if (target === undefined) return false;
     tried.add(target);
     const host = status.membership.voters.get(target) ?? "";

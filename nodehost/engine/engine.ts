@@ -10,15 +10,15 @@ import { LIMITS } from "../../shared/limits.js";
 import { BlockBuilder } from "../../shared/raft/block.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
-import { Slicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import { SlowCalls } from "../../shared/scheduling/slow-calls.js";
 import { ChangeBudget } from "../../shared/types/change-budget.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
-import { AbandonedMachines } from "./abandoned-machines.js";
-import { ApplyWatch } from "./apply-watch.js";
+import { AbandonedStateMachines } from "./abandoned-machines.js";
+import { ApplyProgressMonitor } from "./apply-watch.js";
 import { Capacity } from "./capacity/capacity.js";
 import type { CapacityParts, HostedReplica } from "./capacity/ports.js";
 import { ClientDelay } from "./common/client-delay.js";
@@ -28,14 +28,14 @@ import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
 import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./common/ports.js";
 import { RateLimit } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
-import { Sequences } from "./common/request-sequences.js";
+import { RequestSequenceStore } from "./common/request-sequences.js";
 import { SendSlots } from "./common/send-slots.js";
 import { WalQueue } from "./common/wal-queue.js";
 import { Drain } from "./drain.js";
 import { Handovers } from "./hand-over.js";
 import type { HostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
-import { Packing } from "./packing.js";
+import { ReplicaPacker } from "./packing.js";
 import { Peers } from "./peers.js";
 import { HostWatch } from "./quiesce/host-watch.js";
 import { Reachability } from "./reachability.js";
@@ -45,7 +45,7 @@ import { LogQueries } from "./requests/log-query.js";
 import { expire, type RequestState } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
 import { SlowDisk } from "./slow-disk.js";
-import { takeSnapshot } from "./snapshot-intake.js";
+import { receiveIncomingSnapshot } from "./snapshot-intake.js";
 import { StallWatch, silenceMaxMs } from "./stall.js";
 import { appendDurably, damageText, type StartSpec, startReplica } from "./start.js";
 import type { TurnContext } from "./turn.js";
@@ -70,7 +70,7 @@ export class Engine {
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: Capacity;
-  readonly slicer: Slicer;
+  readonly slicer: TimeSlicer;
   /**
    * Called for each replica that has started. For replicas that start while the host opens, the call is deferred until
    * it has opened.
@@ -79,8 +79,8 @@ export class Engine {
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
   readonly #slowDisk: SlowDisk;
-  readonly #applying: ApplyWatch;
-  readonly #abandoned: AbandonedMachines;
+  readonly #applying: ApplyProgressMonitor;
+  readonly #abandoned: AbandonedStateMachines;
   readonly #receiveRate: RateLimit;
   readonly #turns: TurnLoop;
   readonly #peers: Peers;
@@ -91,7 +91,7 @@ export class Engine {
   readonly hosts: HostWatch;
   readonly reachability: Reachability;
   readonly #leaderless: LeaderlessShards;
-  readonly #packing = new Packing();
+  readonly #packing = new ReplicaPacker();
   readonly logQueries: LogQueries;
   readonly drain: Drain;
   readonly slowCalls: SlowCalls;
@@ -103,7 +103,7 @@ export class Engine {
     const clients = new ClientDelay(env.now);
     this.#receiveRate = new RateLimit(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
-    this.slicer = new Slicer(env, silenceMaxMs(ELECTION_TICKS, rttMs));
+    this.slicer = new TimeSlicer(env, silenceMaxMs(ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueries(logDb);
     const appended = (hasWaiting: boolean): void => {
@@ -153,7 +153,7 @@ export class Engine {
       restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,
       builder: new BlockBuilder(),
-      sequences: new Sequences(),
+      sequences: new RequestSequenceStore(),
       events: options.events ?? (() => {}),
       notifyCommit: options.notifyCommit,
       latency: latencyMeters(env.metrics, clients),
@@ -165,8 +165,8 @@ export class Engine {
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
     };
-    this.#applying = new ApplyWatch(this.#ports, this.#replicas);
-    this.#abandoned = new AbandonedMachines(env);
+    this.#applying = new ApplyProgressMonitor(this.#ports, this.#replicas);
+    this.#abandoned = new AbandonedStateMachines(env);
     this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
     this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs(), isHoldingBack });
@@ -440,7 +440,7 @@ export class Engine {
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
     const replica = this.#replicas.get(header.shardId);
     await this.#peers.admitStream(from, header);
-    await takeSnapshot(replica, { from, header, chunks }, this.#ports, {
+    await receiveIncomingSnapshot(replica, { from, header, chunks }, this.#ports, {
       rate: this.#receiveRate,
       room: this.capacity.copies,
     });

@@ -8,10 +8,10 @@
 import type { Logger } from "../../shared/env/env.js";
 import type { Index, ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { RaftCore, RaftStatus } from "../raft/types.js";
-import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
+import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
 /** The part of a replica that is needed to transfer its leadership when it cannot serve its clients. */
-export interface UnfitLeader {
+export interface HandoverReplica {
   readonly shardId: ShardId;
   readonly working: boolean;
   /** True while it refuses proposals because of a full disk. */
@@ -26,7 +26,7 @@ export interface UnfitLeader {
  * A reason other than a full disk for transferring a leadership. The old leader can still store entries in that case,
  * so the other members need not form a quorum without it.
  */
-export interface Cause {
+export interface HandoverCause {
   lasts(): boolean;
   /** The voters that may take over. */
   readonly successors: readonly ReplicaId[];
@@ -41,7 +41,7 @@ export interface Cause {
 
 interface Attempts {
   /** Why the leadership is transferred; undefined if the reason is a full disk. */
-  readonly cause: Cause | undefined;
+  readonly cause: HandoverCause | undefined;
   readonly tried: Set<ReplicaId>;
   /**
    * The commit index when the attempts began. Peers are compared with this index, because under load they always lag
@@ -58,7 +58,7 @@ interface Attempts {
 export class Handovers {
   readonly #logger: Logger;
   readonly #now: () => TimeMs;
-  readonly #open = new Map<UnfitLeader, Attempts>();
+  readonly #open = new Map<HandoverReplica, Attempts>();
 
   constructor(logger: Logger, now: () => TimeMs) {
     this.#logger = logger;
@@ -70,7 +70,7 @@ export class Handovers {
    * that it has no disk space for its writes. In that case only a client call or an append triggers this method: idle
    * shards stay quiesced, because their elections would use up the space that the log reserves.
    */
-  begin(replica: UnfitLeader, cause?: Cause): void {
+  begin(replica: HandoverReplica, cause?: HandoverCause): void {
     const { raft, electionTimeoutMs } = replica;
     if (raft.role !== "leader" || this.#open.has(replica)) return;
     const endMs = this.#now() + electionTimeoutMs;
@@ -86,7 +86,7 @@ export class Handovers {
    * Tries to transfer the leadership to one voter after another. Returns false when there is nothing more to do before
    * the next `begin`.
    */
-  #advance(replica: UnfitLeader, attempts: Attempts): boolean {
+  #advance(replica: HandoverReplica, attempts: Attempts): boolean {
     const { cause, tried, endMs } = attempts;
     const { shardId, raft } = replica;
     if (!replica.working || raft.role !== "leader") return false;
@@ -118,7 +118,7 @@ export class Handovers {
    * Steps down, provided that the transfer's target is in contact and has the whole log. Called during a transfer,
    * because then the log does not grow and the target can catch up completely.
    */
-  #stepDown(replica: UnfitLeader, { peers, transferTarget, last }: RaftStatus, nowMs: TimeMs): void {
+  #stepDown(replica: HandoverReplica, { peers, transferTarget, last }: RaftStatus, nowMs: TimeMs): void {
     if (!peers.some(({ replicaId, active, match }) => replicaId === transferTarget && active && match === last)) return;
     this.#logger.warn({ shardId: replica.shardId }, "the leader does not keep up: leadership given up");
     replica.raft.stepDown(nowMs);
@@ -129,9 +129,9 @@ export class Handovers {
 function targetOf(status: RaftStatus, { cause, tried, commit }: Attempts): ReplicaId | undefined {
   if (cause !== undefined) {
     const peers = status.peers.filter(({ replicaId }) => cause.successors.includes(replicaId));
-    return bestTarget({ ...status, peers }, { tried });
+    return bestTransferTarget({ ...status, peers }, { tried });
   }
   // Transfer only if the other members can commit without this replica. Otherwise the next leader would accept
   // proposals that time out with an unknown outcome, whereas this leader refuses them with a reason.
-  return hasQuorumOfPeers(status, commit) ? bestTarget(status, { tried }) : undefined;
+  return hasQuorumOfPeers(status, commit) ? bestTransferTarget(status, { tried }) : undefined;
 }

@@ -11,7 +11,7 @@ import type { HostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
 import type { StallWatch } from "./stall.js";
 
-export interface BeatPorts {
+export interface HeartbeatFastPathPorts {
   readonly hosts: HostWatch;
   readonly stall: StallWatch;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
@@ -23,15 +23,15 @@ export interface BeatPorts {
   settled(replica: Replica): void;
 }
 
-export class Beats {
-  readonly #ports: BeatPorts;
+export class HeartbeatFastPath {
+  readonly #ports: HeartbeatFastPathPorts;
   /**
    * Election deadlines that were already extended because this process stalled. They are not extended again: on a host
    * that is starved of CPU time every deadline expires during a stall, and no shard would ever elect a leader.
    */
   readonly #excused = new WeakMap<Replica, TimeMs>();
 
-  constructor(ports: BeatPorts) {
+  constructor(ports: HeartbeatFastPathPorts) {
     this.#ports = ports;
   }
 

@@ -1,7 +1,7 @@
 /** Public interface of nodehost/engine. */
 
 export type { AutoPromote, ReplicaConfig } from "../../shared/types/replica-config.js";
-export { asGiven, checkLag, completeConfig, completePolicy, managedError } from "./common/config.js";
+export { checkPromotionLag, completeConfig, completePolicy, managedError, toUserConfig } from "./common/config.js";
 export type {
   ConnectionEvent,
   DirectoryRefusedEvent,
@@ -17,7 +17,7 @@ export type {
   SnapshotEvent,
   SnapshotSendEvent,
 } from "./common/events.js";
-export type { DirectoryRefusal, PeerMemory } from "./common/peer-memory.js";
+export type { DirectoryRefusal, PeerRecordStore } from "./common/peer-memory.js";
 export type { BrokenReplica, EngineStats, StoppedShard } from "./common/ports.js";
 export { compactStopped } from "./compaction.js";
 export type { DrainResult } from "./drain.js";
@@ -26,9 +26,9 @@ export type { PeerState } from "./reachability.js";
 export type { ReloadableConfig } from "./reload.js";
 export { Replica } from "./replica.js";
 export { notLeaderError } from "./requests/leader-transfer.js";
-export { checkRange, heldBy, type LogQueryResult, type LogRange } from "./requests/log-query.js";
+export { checkRange, type LogQueryResult, type LogRange, readableLogRange } from "./requests/log-query.js";
 export { errorOf, type RequestCode, type RequestKind, type RequestResult, RequestState } from "./requests/requests.js";
 export type { SnapshotOptions } from "./snapshots/snapshotter.js";
-export { type ExpectedLog, forceSoleMember, soleMember } from "./sole-member.js";
+export { buildSoleMemberUpdate, type ExpectedLog, forceSoleMember } from "./sole-member.js";
 export type { StartSpec } from "./start.js";
-export { membershipAtLast } from "./stopped-membership.js";
+export { membershipAtLogEnd } from "./stopped-membership.js";

@@ -11,18 +11,18 @@ import type { Replica } from "./replica.js";
 const RESTART_WINDOW_MS = 600_000;
 
 /** Active and idle shards are spread separately, so that many idle shards do not hide a few active ones. */
-export type ShardKind = "active" | "idle";
+export type ShardActivity = "active" | "idle";
 
-export interface Restarts {
+export interface HostRestartSource {
   restartedSince(sinceMs: TimeMs): ReadonlySet<Target>;
 }
 
-export function kindOf({ raft }: Replica): ShardKind {
+export function shardActivityOf({ raft }: Replica): ShardActivity {
   return raft.quiesced ? "idle" : "active";
 }
 
 export class LeaderSpread {
-  readonly #leaders: Record<ShardKind, Map<Target, number>> = { active: new Map(), idle: new Map() };
+  readonly #leaders: Record<ShardActivity, Map<Target, number>> = { active: new Map(), idle: new Map() };
   /**
    * The hosts that have just restarted, so that V8 has not optimized their code yet. They rank last among equally
    * loaded hosts.
@@ -34,7 +34,7 @@ export class LeaderSpread {
    */
   readonly #unresponsive = new Set<Target>();
 
-  constructor(replicas: Iterable<Replica>, restarts: Restarts, nowMs: TimeMs) {
+  constructor(replicas: Iterable<Replica>, restarts: HostRestartSource, nowMs: TimeMs) {
     this.#cold = restarts.restartedSince(nowMs - LIMITS.coldProcessMs);
     const hosts = new Set<Target>();
     const leading = new Set<Target>();
@@ -46,7 +46,7 @@ export class LeaderSpread {
         hosts.add(host);
         if (id !== leaderId) continue;
         leading.add(host);
-        this.add(kindOf(replica), host);
+        this.add(shardActivityOf(replica), host);
       }
     }
     // A host that leads nothing without having restarted is probably kept free of leaders, because it is slow, drained
@@ -59,13 +59,13 @@ export class LeaderSpread {
   }
 
   /** Negative if host `a` should get the next shard of this kind before host `b`. */
-  compare(kind: ShardKind, a: Target, b: Target): number {
+  compare(kind: ShardActivity, a: Target, b: Target): number {
     const counts = this.#leaders[kind];
     const lastIfIn = (hosts: ReadonlySet<Target>): number => Number(hosts.has(a)) - Number(hosts.has(b));
     return lastIfIn(this.#unresponsive) || (counts.get(a) ?? 0) - (counts.get(b) ?? 0) || lastIfIn(this.#cold);
   }
 
-  add(kind: ShardKind, host: Target): void {
+  add(kind: ShardActivity, host: Target): void {
     const counts = this.#leaders[kind];
     counts.set(host, (counts.get(host) ?? 0) + 1);
   }

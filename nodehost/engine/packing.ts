@@ -10,7 +10,7 @@ const AFTER_ELECTION_TIMEOUTS = 10;
 const AFTER_MS_MAX = 5_000;
 const POLL_MS = 1_000;
 
-export class Packing {
+export class ReplicaPacker {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
    * The value of `steps` at the last scan, if all replicas were packed then. While it is unchanged, scans are skipped.

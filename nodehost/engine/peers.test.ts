@@ -1,11 +1,11 @@
 /** Messages that are dropped before they reach the queue of a replica. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BlockBody, EntryType, singleBody } from "../../shared/raft/block.js";
+import { type BlockBody, EntryType, singleEntryBody } from "../../shared/raft/block.js";
 import { compressBody } from "../../shared/raft/compressed-block.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { compress } from "../rsm/index.js";
-import { isReadable } from "./peers.js";
+import { canDecompressProposal } from "./peers.js";
 
 const KEY = { replicaId: 1, incarnation: 1, sequence: 1 };
 
@@ -14,12 +14,12 @@ function propose(body: BlockBody): Message {
 }
 
 test("a compressed proposal that cannot be expanded is refused: applied, it would stop every replica", () => {
-  const plain = singleBody(EntryType.Application, KEY, Buffer.alloc(1000, "x"));
+  const plain = singleEntryBody(EntryType.Application, KEY, Buffer.alloc(1000, "x"));
   const packed = compressBody(plain, compress);
   assert.ok(packed.bytes.length < plain.bytes.length);
-  assert.ok(isReadable(propose(plain)));
-  assert.ok(isReadable(propose(packed)));
+  assert.ok(canDecompressProposal(propose(plain)));
+  assert.ok(canDecompressProposal(propose(packed)));
   const bytes = packed.bytes.slice();
   bytes.fill(0xff, 70);
-  assert.ok(!isReadable(propose({ ...packed, bytes })));
+  assert.ok(!canDecompressProposal(propose({ ...packed, bytes })));
 });

@@ -12,7 +12,7 @@ import { membersOf } from "../../shared/types/membership.js";
 import type { LogDb, RecoveredReplica } from "../logdb/port.js";
 import { uncompress } from "../rsm/index.js";
 import type { Hello, SnapshotHeader, Transport } from "../transport/port.js";
-import type { ApplyWatch } from "./apply-watch.js";
+import type { ApplyProgressMonitor } from "./apply-watch.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { HostProbes } from "./identity/host-probes.js";
 import { IdentityCheck } from "./identity/identity-check.js";
@@ -22,7 +22,7 @@ import type { Replica } from "./replica.js";
 export interface PeersOptions {
   readonly ports: ReplicaPorts;
   readonly replicas: ReadonlyMap<ShardId, Replica>;
-  readonly applying: Pick<ApplyWatch, "onQuery" | "onAnswer">;
+  readonly applying: Pick<ApplyProgressMonitor, "onQuery" | "onAnswer">;
 }
 
 export class Peers {
@@ -109,7 +109,7 @@ export class Peers {
           this.#flush();
         } else if (message.type === HostMessageType.ApplyResp) this.#options.applying.onAnswer(replica, message);
         else if (!this.#peerDataDirs.admits(from, message)) continue;
-        else if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
+        else if (canDecompressProposal(message)) replica.deliver(message, from.hostId, nowMs);
         else this.#options.ports.logger.warn({ from: from.hostId }, "dropped a proposal that cannot be decompressed");
       }
     }
@@ -149,7 +149,7 @@ export class Peers {
  * False if the message contains a compressed proposal that cannot be expanded. In a log it would stop every replica
  * that applies it.
  */
-export function isReadable(message: Message): boolean {
+export function canDecompressProposal(message: Message): boolean {
   if (message.type !== MessageType.Propose || !isCompressed(message.body.bytes)) return true;
   try {
     expandBytes(message.body.bytes, uncompress);

@@ -6,7 +6,7 @@
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
-import { asGiven, completeConfig, type FullReplicaConfig } from "./common/config.js";
+import { completeConfig, type FullReplicaConfig, toUserConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { tunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";
@@ -32,7 +32,7 @@ const OF_LEASES = ["electionTicks", "checkQuorum"] as const;
 /** The settings that can change while a replica runs. Omitted ones stay as they are. */
 export type ReloadableConfig = Pick<ReplicaConfig, (typeof RELOADABLE)[number]>;
 
-export interface Reloaded {
+export interface ReloadableReplica {
   config: FullReplicaConfig;
   readonly raft: Pick<RaftCore, "reconfigure">;
   readonly snapshotter: Pick<Snapshotter, "reschedule">;
@@ -40,7 +40,7 @@ export interface Reloaded {
 
 /** Changes all settings or none. Throws DL_ERR_INVALID_CONFIG, which names the field. */
 export function reload(
-  replica: Reloaded,
+  replica: ReloadableReplica,
   changes: ReloadableConfig,
   { env, rttMs }: Pick<ReplicaPorts, "env" | "rttMs">,
 ): void {
@@ -51,7 +51,7 @@ export function reload(
   }
   const { autoPromote, ...config } = replica.config;
   const full = completeConfig({
-    ...asGiven(config),
+    ...toUserConfig(config),
     ...(autoPromote === undefined ? {} : { autoPromote }),
     ...changes,
   });

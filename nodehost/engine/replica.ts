@@ -5,14 +5,14 @@
  * that replica, and the host keeps running.
  */
 
-import { PHRASES } from "../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../../shared/codec/older-peers.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { type EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
-import { QueueWait } from "../../shared/scheduling/queue-wait.js";
+import { QueueLoadShedder } from "../../shared/scheduling/queue-wait.js";
 import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
-import type { CallTime, WriteRefusal } from "../../shared/types/capacity.js";
+import type { CallDeadline, WriteRefusal } from "../../shared/types/capacity.js";
 import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
@@ -22,8 +22,8 @@ import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
-import { type Capacity, writerOf } from "./capacity/capacity.js";
-import { HeldProposals, type Obstacle, type Proposal } from "./capacity/held-proposals.js";
+import { type Capacity, writerKindOf } from "./capacity/capacity.js";
+import { DelayedProposals, type Proposal, type ProposalDelayReason } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
@@ -31,7 +31,7 @@ import { refusedFault } from "./common/peer-memory.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import type { Handovers } from "./hand-over.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
-import { Watched, type WatchedReplica } from "./quiesce/host-table.js";
+import { HostWatchState, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
 import { witnessRefusal } from "./requests/proposal-queue.js";
 import { NO_REQUESTS, type RequestCounts, RequestTracker, sizeInLog } from "./requests/request-tracker.js";
@@ -92,7 +92,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** True while the replica is queued for the engine's next turn (turn.ts). */
   scheduled = false;
   armedSlot = UNARMED;
-  readonly watched = new Watched();
+  readonly watched = new HostWatchState();
   /** Reason why this replica no longer works, or empty. Such a replica only waits to be stopped. */
   fault = "";
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
@@ -122,7 +122,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   readonly #applyLoop: ApplyLoop;
   /** This field and the next three are created on demand, because most replicas never need them. */
   #lookups: ShardQueue | undefined;
-  #held: HeldProposals | undefined;
+  #held: DelayedProposals | undefined;
   #restorer: Restorer | undefined;
   #removalGrace: RemovalGrace | undefined;
   #stopped = false;
@@ -165,7 +165,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   get holdsObjects(): boolean {
-    return writerOf(this) === "objects";
+    return writerKindOf(this) === "objects";
   }
 
   get isRestoring(): boolean {
@@ -365,7 +365,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   /** False while the log is so busy that these additional commands would wait in it for too long. */
-  fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean {
+  fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker;
     if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // A shard with nothing in flight gets twice the limit of the host's log, so that it can overtake the shards that
@@ -388,7 +388,12 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   /** Reserves capacity for a proposal, or returns what the proposal must wait for. */
-  #admit(request: RequestState, type: EntryType, commands: readonly Uint8Array[], nowMs: TimeMs): Obstacle | undefined {
+  #admit(
+    request: RequestState,
+    type: EntryType,
+    commands: readonly Uint8Array[],
+    nowMs: TimeMs,
+  ): ProposalDelayReason | undefined {
     if (type !== EntryType.Application) return undefined;
     const { capacity, wal } = this.#ports;
     const { window, proposals } = this.#tracker;
@@ -417,11 +422,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
-  #holdProposal(proposal: Proposal, obstacle: Obstacle | undefined): OpError | undefined {
+  #holdProposal(proposal: Proposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
     const { capacity, env, slicer } = this.#ports;
-    this.#held ??= new HeldProposals(
+    this.#held ??= new DelayedProposals(
       (next, nowMs) => this.#submitHeld(next, nowMs),
-      new QueueWait(slicer.calls.meter, this.shardId),
+      new QueueLoadShedder(slicer.calls.meter, this.shardId),
       env.now,
     );
     const held = this.#held;
@@ -433,7 +438,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
    * Submits a proposal that had to wait. Repeats the checks, because the writes ahead of it may have filled the heap or
    * the disk.
    */
-  #submitHeld({ request, type, commands, session }: Proposal, nowMs: TimeMs): OpError | Obstacle | undefined {
+  #submitHeld(
+    { request, type, commands, session }: Proposal,
+    nowMs: TimeMs,
+  ): OpError | ProposalDelayReason | undefined {
     if (!this.serving) return this.whyNotWorking();
     if (this.#isTurnedAway(request, type)) return this.stalledError();
     const refusal = this.#ports.capacity.check(this, request, type, commands);
@@ -628,7 +636,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#removalGrace?.end();
     if (!this.working) return;
     this.#ports.logger.error({ shardId: this.shardId, replicaId: this.replicaId, code, why }, "replica fenced");
-    this.#endAs(code === "DL_ERR_REPLICA_FENCED" ? PHRASES.fenced + why : refusedFault({ code, detail: why }), code);
+    this.#endAs(
+      code === "DL_ERR_REPLICA_FENCED" ? STABLE_ERROR_PHRASES.fenced + why : refusedFault({ code, detail: why }),
+      code,
+    );
   }
 
   /**

@@ -6,7 +6,7 @@ import type { Logger } from "../../shared/env/env.js";
 import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { targetOf } from "../../shared/types/membership.js";
 import type { RaftCore } from "../raft/types.js";
-import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
+import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
 /** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
 const HANG_FACTOR = 20;
@@ -32,7 +32,7 @@ export interface SlowDiskPorts {
 }
 
 /** The part of a replica that the reaction to a slow disk needs. */
-export interface LedReplica {
+export interface SlowDiskReplica {
   readonly shardId: ShardId;
   readonly working: boolean;
   readonly config: { readonly electionTicks: number };
@@ -65,7 +65,7 @@ export class SlowDisk {
    */
   #waitedMs = 0;
   /** The replicas that began a leadership transfer during the current append. */
-  readonly #trials = new Set<LedReplica>();
+  readonly #trials = new Set<SlowDiskReplica>();
   /**
    * How many leaderships may move on trial during one slow append. It doubles after each append that reaches this
    * limit, so that a disk that stays slow soon loses all its leaders.
@@ -91,12 +91,12 @@ export class SlowDisk {
   /**
    * Adapts the tolerated append time to the replica's election timeout. Must be called for every replica that starts.
    */
-  expect(replica: LedReplica): void {
+  expect(replica: SlowDiskReplica): void {
     this.#slowAfterMs = Math.min(this.#slowAfterMs, this.#electionTimeoutMs(replica) / 2);
   }
 
   /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
-  check<R extends LedReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
+  check<R extends SlowDiskReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
     const isHoldingBack = this.#ports.isHoldingBack?.() === true;
     const isBacklogged = isHoldingBack && nowMs >= this.#nextBacklogCheckMs;
     const replicas = isBacklogged ? [...given] : given;
@@ -134,7 +134,7 @@ export class SlowDisk {
    * Returns the age of the backlog, which is treated like the age of one long append: how long some peer has stayed far
    * ahead of this disk, minus `BACKLOG.afterMs`.
    */
-  #backlogAgeMs(replicas: Iterable<LedReplica>, nowMs: TimeMs): number {
+  #backlogAgeMs(replicas: Iterable<SlowDiskReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};
     const hosts = new Set([...hostsAhead(replicas, BACKLOG.share)].filter((host) => before?.has(host) ?? true));
     this.#outrun = hosts.size > 0 ? { sinceMs, hosts } : undefined;
@@ -151,11 +151,11 @@ export class SlowDisk {
     if (this.#trials.size > 0) this.#trials.clear();
   }
 
-  #electionTimeoutMs(replica: LedReplica): number {
+  #electionTimeoutMs(replica: SlowDiskReplica): number {
     return replica.config.electionTicks * this.#ports.rttMs;
   }
 
-  #isConcerned(replica: LedReplica, ageMs: number, nowMs: TimeMs): boolean {
+  #isConcerned(replica: SlowDiskReplica, ageMs: number, nowMs: TimeMs): boolean {
     const { shardId, raft } = replica;
     const electionTimeoutMs = this.#electionTimeoutMs(replica);
     const leads = replica.working && raft.role === "leader";
@@ -171,7 +171,7 @@ export class SlowDisk {
       return false;
     }
     const among = this.#faster ?? new Set();
-    const target = sinceMs === undefined ? bestTarget(status, { among }) : undefined;
+    const target = sinceMs === undefined ? bestTransferTarget(status, { among }) : undefined;
     if (sinceMs === undefined && target === undefined) return false;
     const refusal = target === undefined ? "notLeader" : raft.transferLeadership(target, nowMs);
     if (refusal === undefined || refusal === "busy") {
@@ -191,7 +191,7 @@ export class SlowDisk {
  * not made durable yet. A host with an equally slow disk is often ahead by a few entries, because its writes end at
  * other moments.
  */
-function hostsAhead(replicas: Iterable<LedReplica>, share: number): Set<Target> {
+function hostsAhead(replicas: Iterable<SlowDiskReplica>, share: number): Set<Target> {
   const leads = new Map<Target, number>();
   for (const { working, raft } of replicas) {
     if (!working || raft.role !== "leader") continue;

@@ -7,7 +7,7 @@ import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
-import type { CopyRoom } from "./capacity/copy-room.js";
+import type { SnapshotSpaceGuard } from "./capacity/copy-room.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import type { RateLimit } from "./common/rate-limit.js";
 import type { Replica } from "./replica.js";
@@ -24,11 +24,11 @@ export interface IncomingSnapshot {
  * the sender no longer has the state from which it was made. A complete file that the core does not install is removed
  * with the next snapshot, or at the next start.
  */
-export async function takeSnapshot(
+export async function receiveIncomingSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
   ports: ReplicaPorts,
-  { rate, room }: { readonly rate: RateLimit; readonly room: CopyRoom },
+  { rate, room }: { readonly rate: RateLimit; readonly room: SnapshotSpaceGuard },
 ): Promise<void> {
   const { from, header, chunks } = incoming;
   const { shardId, to, term, lineage, snapshot } = header;

@@ -15,7 +15,7 @@ import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../logdb/po
 import { applyConfigChange } from "../rsm/index.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { appendDurably } from "./start.js";
-import { membershipAtLast } from "./stopped-membership.js";
+import { membershipAtLogEnd } from "./stopped-membership.js";
 
 /** The state of the replica's log for which the master's request is valid. */
 export interface ExpectedLog {
@@ -36,14 +36,14 @@ export interface SoleMember {
  * `target` is the new address of the replica, "" = unchanged. Rejects with DL_ERR_REJECTED if the replica cannot
  * continue alone.
  */
-export async function soleMember(
+export async function buildSoleMemberUpdate(
   logDb: LogDb,
   crc32: Env["crc32"],
   replica: RecoveredReplica,
   target: Target,
 ): Promise<SoleMember> {
   const { shardId, replicaId, hardState, last } = replica;
-  const before = await membershipAtLast(logDb, replica);
+  const before = await membershipAtLogEnd(logDb, replica);
   checkSurvivor(before, replicaId, target);
   const expectedConfigChangeIndex = before.configChangeIndex;
   const change = { kind: "shrink", replicaId, target, expectedConfigChangeIndex, bootstrap: false } as const;
@@ -91,7 +91,7 @@ export async function forceSoleMember(
     const wanted = `index ${index}, term ${term}`;
     throw new OpError("DL_ERR_FENCED", `${name} ends at index ${found.last}, term ${lastTerm}, expected ${wanted}`);
   }
-  const { before, after, update } = await soleMember(logDb, env.crc32, found, "");
+  const { before, after, update } = await buildSoleMemberUpdate(logDb, env.crc32, found, "");
   if (before.lineage !== expected.lineage) {
     throw new OpError("DL_ERR_FENCED", `${name} is of lineage ${before.lineage}, expected ${expected.lineage}`);
   }

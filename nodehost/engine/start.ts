@@ -15,17 +15,17 @@ import type { SessionRefusal } from "../../shared/types/session.js";
 import type { BootstrapRecord, LogUpdate, MachineKind, RecoveredReplica } from "../logdb/port.js";
 import { Raft } from "../raft/index.js";
 import {
-  type Machine,
   MachineFailure,
   type MachinePlace,
   type ReplicaStateMachine,
   Rsm,
   type RsmSink,
+  type StateMachineWithKind,
   WitnessRsm,
 } from "../rsm/index.js";
 import type { Result } from "../rsm/state-machine.js";
 import type { FullReplicaConfig } from "./common/config.js";
-import type { MachinePlaces, ReplicaPorts } from "./common/ports.js";
+import type { ReplicaPorts, StateMachineDirectoryStore } from "./common/ports.js";
 import { AsyncLogReader, type ReaderOwner } from "./disk/entry-reader.js";
 import { FENCE_CODES } from "./identity/removal-grace.js";
 import { raftConfig } from "./raft-config.js";
@@ -40,7 +40,7 @@ export interface StartSpec {
    * Creates the state machine; undefined for a witness. Called once, before anything is written. `place` is the
    * directory of an on-disk state machine.
    */
-  readonly make: ((place: MachinePlace) => Promise<Machine>) | undefined;
+  readonly make: ((place: MachinePlace) => Promise<StateMachineWithKind>) | undefined;
   /** All initial members at their first start, otherwise empty. */
   readonly initialMembers: ReadonlyMap<ReplicaId, Target>;
   readonly join: boolean;
@@ -53,7 +53,7 @@ export interface StartSpec {
 }
 
 interface MadeSpec extends StartSpec {
-  readonly machine: Machine | undefined;
+  readonly machine: StateMachineWithKind | undefined;
 }
 
 export interface Started extends Prepared {
@@ -65,7 +65,11 @@ const DAMAGE: readonly ErrorCode[] = ["DL_ERR_LOGDB_CORRUPT", "DL_ERR_MACHINE_AH
 const NO_PLACE: MachinePlace = { dataDir: "" };
 
 /** Creates a replica that is ready to run. */
-export async function startReplica(spec: StartSpec, ports: TurnPorts, machines: MachinePlaces): Promise<Started> {
+export async function startReplica(
+  spec: StartSpec,
+  ports: TurnPorts,
+  machines: StateMachineDirectoryStore,
+): Promise<Started> {
   const { shardId, replicaId } = spec.config;
   const place = spec.kind === "onDisk" ? await machines.prepare({ shardId, replicaId }) : NO_PLACE;
   const machine = await spec.make?.(place);

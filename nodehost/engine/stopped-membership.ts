@@ -10,7 +10,7 @@ import { applyConfigChange } from "../rsm/index.js";
 
 const READ_BYTES = 4 * 1024 * 1024;
 
-export async function membershipAtLast(logDb: LogDb, replica: RecoveredReplica): Promise<Membership> {
+export async function membershipAtLogEnd(logDb: LogDb, replica: RecoveredReplica): Promise<Membership> {
   let membership = replica.snapshot?.membership ?? replica.bootstrap.initial;
   let next = Math.max(replica.first, (replica.snapshot?.index ?? 0) + 1);
   while (next <= replica.last) {

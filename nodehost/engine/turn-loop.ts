@@ -6,12 +6,12 @@
 import type { Env } from "../../shared/env/env.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { DeadlineWheel } from "./common/deadlines.js";
-import { Beats } from "./heartbeats.js";
+import { HeartbeatFastPath } from "./heartbeats.js";
 import type { HostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
 import type { StallWatch } from "./stall.js";
 import { runTurn, type TurnContext } from "./turn.js";
-import { TurnPace } from "./turn-pace.js";
+import { TurnPacer } from "./turn-pace.js";
 
 export interface TurnLoopParts {
   readonly env: Env;
@@ -22,12 +22,12 @@ export interface TurnLoopParts {
 }
 
 export class TurnLoop {
-  readonly beats: Beats;
+  readonly beats: HeartbeatFastPath;
   readonly #parts: TurnLoopParts;
   /** The replicas by their next deadline. Each replica is put back into the wheel after it has been processed. */
   readonly #deadlines: DeadlineWheel<Replica>;
   readonly #counts = { ticks: 0, turns: 0, steps: 0 };
-  readonly #pace: TurnPace;
+  readonly #pace: TurnPacer;
   #ready: Replica[] = [];
   #stopped = false;
   /** True if a stall of this process has ended since the last tick (stall.ts). */
@@ -38,12 +38,12 @@ export class TurnLoop {
     this.#deadlines = new DeadlineWheel(parts.tickMs, parts.env.now());
     const { hosts, stall } = parts;
     const writing = (): boolean => parts.context.wal.writing;
-    this.#pace = new TurnPace({ timers: parts.env.timers, writing, turn: () => this.#run() });
+    this.#pace = new TurnPacer({ timers: parts.env.timers, writing, turn: () => this.#run() });
     const settled = (replica: Replica): void => {
       this.#settle(replica);
       this.#pace.want();
     };
-    this.beats = new Beats({ hosts, stall, ready: (replica) => this.add(replica), settled });
+    this.beats = new HeartbeatFastPath({ hosts, stall, ready: (replica) => this.add(replica), settled });
   }
 
   /** Number of ticks, of turns, and of replicas summed over all turns. */

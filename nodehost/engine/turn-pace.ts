@@ -24,7 +24,7 @@ export interface PaceOptions {
  * turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the next few ticks. A slow disk
  * therefore does not delay requests that do not need the disk.
  */
-export class TurnPace {
+export class TurnPacer {
   readonly #options: PaceOptions;
   #next: TimerHandle | undefined;
   #waitTimer: TimerHandle | undefined;

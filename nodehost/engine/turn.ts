@@ -15,7 +15,7 @@ import type { Replica } from "./replica.js";
  */
 const GROUP_REPLICAS = 128;
 
-export interface TurnPart extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
+export interface TurnReplica extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
   readonly rsm: { readonly backlog: number };
   chargeApply?(tookMs: number): void;
 }
@@ -51,7 +51,11 @@ export interface TurnContext {
  *
  * A large turn runs the phases for one group of replicas after the other, and persists with the last group.
  */
-export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnContext, settle: (part: R) => void): R[] {
+export function runTurn<R extends TurnReplica>(
+  ready: readonly R[],
+  context: TurnContext,
+  settle: (part: R) => void,
+): R[] {
   const skipped: R[] = [];
   const unfinished: R[] = [];
   const startMs = context.now();
@@ -92,7 +96,7 @@ export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnCo
  * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time. The budget
  * is checked between two updates, so only a slow update exceeds it by far.
  */
-function endOfApply(replica: TurnPart, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
+function endOfApply(replica: TurnReplica, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
   const { shardId } = replica;
   const endMs = now();
   replica.chargeApply?.(endMs - startMs);

@@ -16,7 +16,7 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 
 const SHOWN_CHARS = 128;
 
-export function askHandlers(
+export function askHostHandlers(
   host: HostCalls,
   registry: RegistryFeed,
 ): Pick<Handlers<typeof NODE_HOST_SERVICE>, "askHost"> {

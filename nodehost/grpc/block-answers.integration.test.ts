@@ -7,7 +7,7 @@ import { HostClient } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { CallPacker, PACKED_BYTES_MAX } from "../../shared/objects/call-block.js";
-import { returnedBy } from "../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../shared/objects/handle.js";
 import { operationCall } from "../../shared/objects/operations.js";
 import type { CallBatch, ObjectCall } from "../../shared/objects/port.js";
 import { CallMemory } from "../../shared/wire/call-memory.js";
@@ -16,7 +16,7 @@ import { errorToWire } from "../../shared/wire/grpc-status.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { defineObject, encodeValue, isRefusal, objectApp, objectCalls, Refusal } from "../objects.js";
-import { BlockAnswers, type BlockStream } from "./block-answers.js";
+import { type BlockStream, CallBlockAnswers } from "./block-answers.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 
@@ -55,7 +55,7 @@ async function open(t: TestContext, storage: "memory" | "disk" = "memory") {
     const id = { client: "c", number: ++number, latestMs: Date.now() + 250_000, confirmed: 0 };
     return { shardId: 1, type: "list", key, name, args: encodeValue(args, name), id };
   };
-  const send = async (call: ObjectCall) => returnedBy(await client.callObject(call, PATIENT));
+  const send = async (call: ObjectCall) => unwrapAnswer(await client.callObject(call, PATIENT));
   await eventually("a leader", () => send(callOf("first", "add", "")));
   batches.length = 0;
   return { host, client, batches, callOf, send };
@@ -199,7 +199,7 @@ test("the queries of a block stop while their answers are unread, and all memory
   const calls = new Array(100).fill({});
   const leader = () => ({ leaderReplicaId: 0, leaderTerm: 0 });
   const arrived = { stream, id: 1, sinceMs: 0, memory: memory.begin(connection) };
-  const block = new BlockAnswers(arrived, { shardId: 1, calls, timeoutMs: undefined, leader });
+  const block = new CallBlockAnswers(arrived, { shardId: 1, calls, timeoutMs: undefined, leader });
   const large = new Uint8Array(LIMITS.connectionCallBytesMin / 2);
   let runs = 0;
   await block.lookUp(

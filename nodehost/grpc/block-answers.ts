@@ -7,33 +7,33 @@
  * answer count until it is sent.
  */
 import { answerWriter, PACKED_BYTES_MAX, packAnswer } from "../../shared/objects/call-block.js";
-import type { CallBatch, ObjectAnswer, ObjectCall, Positioned } from "../../shared/objects/port.js";
+import type { BatchCallRef, CallBatch, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { ValueWriter } from "../../shared/objects/value.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { AnswerSent } from "../../shared/wire/calls.js";
 
 /** The stream on which a block has arrived. */
 export interface BlockStream {
   /** Queues an answer that completes `calls` calls. */
-  queue(answer: AnswerSent, memory: CallBytes, calls: number): void;
+  queue(answer: AnswerSent, memory: CallMemoryAccount, calls: number): void;
   /**
    * Called when the block has begun to pack answers. The stream must call the block's `flush` before it queues or sends
    * any other answer.
    */
-  onPacked(block: BlockAnswers): void;
+  onPacked(block: CallBlockAnswers): void;
   /** Records the latency of answered calls. */
   onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void;
   errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
 }
 
 /** A received block of calls: its stream, its id in that stream, and the time at which it was started. */
-export interface ArrivedBlock {
+export interface ReceivedCallBlock {
   readonly stream: BlockStream;
   readonly id: number;
   readonly sinceMs: TimeMs;
   /** Counts the bytes of the block against the memory limit. */
-  readonly memory: CallBytes;
+  readonly memory: CallMemoryAccount;
 }
 
 export interface BlockContent {
@@ -43,17 +43,17 @@ export interface BlockContent {
   leader(): { readonly leaderReplicaId: number; readonly leaderTerm: number };
 }
 
-export class BlockAnswers implements CallBatch {
+export class CallBlockAnswers implements CallBatch {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
-  readonly #block: ArrivedBlock;
+  readonly #block: ReceivedCallBlock;
   readonly #leader: BlockContent["leader"];
   #open: number;
   /** The answers that wait for `flush`. */
-  #packed: { readonly writer: ValueWriter; readonly memory: CallBytes; count: number } | undefined;
+  #packed: { readonly writer: ValueWriter; readonly memory: CallMemoryAccount; count: number } | undefined;
 
-  constructor(block: ArrivedBlock, { shardId, calls, timeoutMs, leader }: BlockContent) {
+  constructor(block: ReceivedCallBlock, { shardId, calls, timeoutMs, leader }: BlockContent) {
     this.shardId = shardId;
     this.calls = calls;
     this.timeoutMs = timeoutMs;
@@ -78,7 +78,7 @@ export class BlockAnswers implements CallBatch {
     stream.queue({ id, error: stream.errorOf(error) }, memory, this.calls.length);
   }
 
-  async lookUp<Query extends Positioned>(
+  async lookUp<Query extends BatchCallRef>(
     queries: Iterable<Query>,
     find: (query: Query) => ObjectAnswer,
   ): Promise<void> {
@@ -124,7 +124,7 @@ export class BlockAnswers implements CallBatch {
     if (packed.count === 1) this.#block.stream.onPacked(this);
   }
 
-  #sendAlone(position: number, { value, refusal = "", index }: ObjectAnswer, memory: CallBytes): void {
+  #sendAlone(position: number, { value, refusal = "", index }: ObjectAnswer, memory: CallMemoryAccount): void {
     const { stream, id, sinceMs } = this.#block;
     try {
       memory.takeAnswer(value.length);

@@ -6,7 +6,7 @@ import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
 import { CallLimits } from "../../shared/access/index.js";
-import { WAITING_MAX } from "../../shared/client/hosts/call-queue.js";
+import { QUEUED_CALLS_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
@@ -15,7 +15,7 @@ import { type AnswerSent, CALLS, type CallsReplySent } from "../../shared/wire/i
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { CallStreams, type CallStreamsOptions } from "./call-streams.js";
-import { SLICE_CALLS, TURN_MS } from "./call-turns.js";
+import { CALL_START_BUDGET_MS, CALLS_PER_START_BATCH } from "./call-turns.js";
 import { CallWindow } from "./call-window.js";
 import { bindServer } from "./grpc-service.js";
 
@@ -282,7 +282,7 @@ test("the event loop gets a turn between the calls of a burst, and all of them a
     t,
     {
       proposeBatch: async () => {
-        nowMs += TURN_MS / 2;
+        nowMs += CALL_START_BUDGET_MS / 2;
         inTurn += 1;
         most = Math.max(most, inTurn);
         if (inTurn === 1)
@@ -300,7 +300,7 @@ test("the event loop gets a turn between the calls of a burst, and all of them a
   stream.on("error", () => {});
   const answered: unknown[] = [];
   stream.on("data", ({ answers }: CallsReplySent) => answered.push(...(answers ?? []).map(({ id }) => id)));
-  const commands = new Array<Uint8Array>(SLICE_CALLS).fill(new Uint8Array(0));
+  const commands = new Array<Uint8Array>(CALLS_PER_START_BATCH).fill(new Uint8Array(0));
   const ids = Array.from({ length: 14 }, (_, i) => 1 + i);
   for (const part of [ids.slice(0, 7), ids.slice(7)])
     stream.write({ calls: part.map((id) => ({ id, proposeBatch: { commands } })) });
@@ -344,7 +344,7 @@ test("a full queue refuses a write of a ShardClient without an attempt, at the e
   // The client learns the address of each shard with its first call.
   client.propose(1, "x", PATIENT).catch(() => {});
   await client.propose(2, "x", PATIENT);
-  for (let i = 0; i < 512 + WAITING_MAX; i++) host.propose(1, "x", PATIENT).catch(() => {});
+  for (let i = 0; i < 512 + QUEUED_CALLS_MAX; i++) host.propose(1, "x", PATIENT).catch(() => {});
   const { message, retryable }: OpError = await host.propose(1, "x", PATIENT).catch((error) => error);
   const attempts = t.mock.method(host, "propose");
   let hasTurned = false;

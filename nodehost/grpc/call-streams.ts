@@ -10,26 +10,26 @@ import type { ServerDuplexStream } from "@grpc/grpc-js";
 import type { CallLimits } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { CallSlices } from "../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import { isSafeUint, type ShardId, type TimeMs } from "../../shared/types/ids.js";
-import { type CallBytes, CallMemory } from "../../shared/wire/call-memory.js";
+import { CallMemory, type CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import {
   type AnswerSent,
   type BlockSent,
-  bytesOf,
   type CallGot,
   type CallsReplySent,
   type CallsRequestSent,
-  weightOf,
+  callPayloadBytes,
+  callWindowSlots,
 } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
-import type { BlockAnswers, BlockStream } from "./block-answers.js";
-import { CallTurns, SLICE_CALLS } from "./call-turns.js";
-import { CALLS_MIN, CallWindow } from "./call-window.js";
+import type { BlockStream, CallBlockAnswers } from "./block-answers.js";
+import { CALLS_PER_START_BATCH, CallStartScheduler } from "./call-turns.js";
+import { CallWindow, WINDOW_CALLS_MIN } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
 import type { RoutedCalls } from "./routed-calls.js";
-import { ShardWaits } from "./shard-waits.js";
+import { ShardWaitTracker } from "./shard-waits.js";
 
 /** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
 const WINDOW_BYTES = 16 * 1024 * 1024;
@@ -59,22 +59,22 @@ export interface CallStreamsOptions {
    */
   readonly meter?: OverloadMeter;
   /** Tells which shards have calls that are queued for time on the event loop. */
-  readonly slices?: Pick<CallSlices, "hasWaiting">;
+  readonly slices?: Pick<CallScheduler, "hasWaiting">;
 }
 
 export class CallStreams {
   readonly #options: CallStreamsOptions;
   readonly #window: CallWindow;
-  readonly #turns: CallTurns;
-  readonly #waits: ShardWaits;
+  readonly #turns: CallStartScheduler;
+  readonly #waits: ShardWaitTracker;
   readonly #streams = new Set<CallStream>();
   #isClosing = false;
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
     this.#window = new CallWindow(options.meter);
-    this.#waits = new ShardWaits(options.slices);
-    this.#turns = new CallTurns(options.env.now, (call) => options.env.timers.soon(call));
+    this.#waits = new ShardWaitTracker(options.slices);
+    this.#turns = new CallStartScheduler(options.env.now, (call) => options.env.timers.soon(call));
   }
 
   /** Number of open streams. */
@@ -128,7 +128,7 @@ export class CallStreams {
 /** An answer that is queued until the connection accepts it. */
 interface Waiting {
   readonly answer: AnswerSent;
-  readonly memory: CallBytes;
+  readonly memory: CallMemoryAccount;
   readonly size: number;
   /** The number of open calls that this answer completes. */
   readonly calls: number;
@@ -139,20 +139,20 @@ interface Waiting {
 /** The limits that all streams of a host share. */
 interface Shared {
   readonly window: CallWindow;
-  readonly turns: CallTurns;
-  readonly waits: ShardWaits;
+  readonly turns: CallStartScheduler;
+  readonly waits: ShardWaitTracker;
   /** Returns the number of open calls that each stream may currently have. */
   readonly share: () => number;
 }
 
 class CallStream implements BlockStream {
-  readonly #turns: CallTurns;
-  readonly #waits: ShardWaits;
+  readonly #turns: CallStartScheduler;
+  readonly #waits: ShardWaitTracker;
   readonly #duplex: CallsDuplex;
   readonly #window: CallWindow;
   readonly #options: CallStreamsOptions;
   readonly #share: () => number;
-  readonly #memory: CallBytes;
+  readonly #memory: CallMemoryAccount;
   #answers: Waiting[] = [];
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
@@ -160,7 +160,7 @@ class CallStream implements BlockStream {
    * The block of calls that is currently packing answers. Its answers come after all queued answers. To keep that
    * order, they are queued before any other answer is.
    */
-  #packing: BlockAnswers | undefined;
+  #packing: CallBlockAnswers | undefined;
   #unsentBytes = 0;
   #open = 0;
   #lastId = 0;
@@ -236,13 +236,14 @@ class CallStream implements BlockStream {
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
-      // Latency is measured from here. The wait in `CallTurns` is left out, because it must not enlarge the window.
+      // Latency is measured from here. The wait in `CallStartScheduler` is left out, because it must not enlarge the
+      // window.
       const sinceMs = this.#options.env.now();
       this.lastCallMs = sinceMs;
       let weight = 0;
       for (let call = calls[next]; call !== undefined && !this.#isLeaving && !this.#isEnded; call = calls[++next]) {
-        if (weight >= SLICE_CALLS) return true;
-        weight += weightOf(call);
+        if (weight >= CALLS_PER_START_BATCH) return true;
+        weight += callWindowSlots(call);
         this.#lastId = Math.max(this.#lastId, call.id ?? 0);
         if (call.objectBlock) this.#runBlock(call, call.objectBlock, sinceMs);
         else void this.#run(call, sinceMs);
@@ -263,7 +264,7 @@ class CallStream implements BlockStream {
     const id = call.id ?? 0;
     let answer: AnswerSent;
     try {
-      this.#admit(1, bytesOf(call), memory);
+      this.#admit(1, callPayloadBytes(call), memory);
       if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
       else if (call.read) answer = { id, read: await calls.read(call.read, limit) };
       else if (call.proposeBatch) answer = { id, proposeBatch: await calls.proposeBatch(call.proposeBatch, limit) };
@@ -272,7 +273,7 @@ class CallStream implements BlockStream {
       else if (objects && call.forward) answer = { id, ...(await objects.forward(call.forward, limit)) };
       else throw notImplemented();
       memory.takeAnswer(sizeOf(answer));
-      this.onAnswered(shardIdOf(call), sinceMs, weightOf(call));
+      this.onAnswered(shardIdOf(call), sinceMs, callWindowSlots(call));
     } catch (error) {
       answer = { id, error: this.errorOf(error) };
     }
@@ -283,9 +284,9 @@ class CallStream implements BlockStream {
   #runBlock(call: CallGot, request: BlockSent, sinceMs: TimeMs): void {
     const { objects } = this.#options;
     const block = { stream: this, id: call.id ?? 0, sinceMs, memory: this.#memory.sibling() };
-    const count = weightOf(call);
+    const count = callWindowSlots(call);
     try {
-      this.#admit(count, bytesOf(call), block.memory);
+      this.#admit(count, callPayloadBytes(call), block.memory);
       if (objects === undefined) throw notImplemented();
       objects.callAll(request, block, this.#duplex.metadata);
     } catch (error) {
@@ -297,7 +298,7 @@ class CallStream implements BlockStream {
    * Admits calls, or throws if they exceed the window or the memory limit. Even if it throws, the calls count as open
    * until their answers are sent.
    */
-  #admit(calls: number, bytes: number, memory: CallBytes): void {
+  #admit(calls: number, bytes: number, memory: CallMemoryAccount): void {
     this.#open += calls;
     // Allows twice the window, because the client may not know yet that the window has shrunk.
     if (this.#open > Math.max(1, 2 * this.#granted)) {
@@ -320,7 +321,7 @@ class CallStream implements BlockStream {
     return wire;
   }
 
-  onPacked(block: BlockAnswers): void {
+  onPacked(block: CallBlockAnswers): void {
     if (this.#packing !== block) this.#queuePacked();
     this.#packing = block;
     if (this.#isEnded) this.#queuePacked();
@@ -333,7 +334,7 @@ class CallStream implements BlockStream {
     block?.flush();
   }
 
-  queue(answer: AnswerSent, memory: CallBytes, calls: number): void {
+  queue(answer: AnswerSent, memory: CallMemoryAccount, calls: number): void {
     this.#queuePacked();
     if (this.#isEnded) {
       memory.end();
@@ -396,7 +397,7 @@ class CallStream implements BlockStream {
   #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
     const windowCalls = this.#share();
     // A window below the usual minimum is not enforced, because it can shrink abruptly while a burst is already in flight.
-    const enforced = Math.ceil(windowCalls * Math.max(1, CALLS_MIN / this.#window.calls));
+    const enforced = Math.ceil(windowCalls * Math.max(1, WINDOW_CALLS_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };
     const message = this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply;

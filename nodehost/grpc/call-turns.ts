@@ -5,23 +5,23 @@
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
-export const TURN_MS = 10;
+export const CALL_START_BUDGET_MS = 10;
 /**
  * The number of calls that one stream may start before the next stream is served. A batch counts as its number of
  * commands.
  */
-export const SLICE_CALLS = 256;
+export const CALLS_PER_START_BATCH = 256;
 
-/** Starts up to SLICE_CALLS calls of a stream. Returns true if more of them wait. */
-export type Slice = () => boolean;
+/** Starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more of them wait. */
+export type StartCallBatch = () => boolean;
 
-export class CallTurns {
+export class CallStartScheduler {
   readonly #now: () => TimeMs;
   readonly #soon: (call: () => void) => void;
-  readonly #waiting: Slice[] = [];
+  readonly #waiting: StartCallBatch[] = [];
   /**
-   * Time spent on starting calls. It is reset only after it reaches TURN_MS, which saves a timer in all other
-   * iterations.
+   * Time spent on starting calls. It is reset only after it reaches CALL_START_BUDGET_MS, which saves a timer in all
+   * other iterations.
    */
   #spentMs = 0;
 
@@ -31,16 +31,16 @@ export class CallTurns {
   }
 
   /**
-   * Calls `slice` until it returns false: immediately while TURN_MS is not used up, then in later event loop
-   * iterations.
+   * Calls `slice` until it returns false: immediately while CALL_START_BUDGET_MS is not used up, then in later event
+   * loop iterations.
    */
-  run(slice: Slice): void {
+  run(slice: StartCallBatch): void {
     this.#waiting.push(slice);
-    if (this.#spentMs < TURN_MS) this.#work();
+    if (this.#spentMs < CALL_START_BUDGET_MS) this.#work();
   }
 
   #work(): void {
-    while (this.#spentMs < TURN_MS) {
+    while (this.#spentMs < CALL_START_BUDGET_MS) {
       const slice = this.#waiting.shift();
       if (slice === undefined) return;
       const beganMs = this.#now();

@@ -14,7 +14,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 
 /** Accepted waiting time in addition to the shortest latency, in milliseconds. */
 const WAIT_MS = 100;
-export const CALLS_MIN = 1_024;
+export const WINDOW_CALLS_MIN = 1_024;
 /**
  * The minimum window holds at most as many calls as run for this many milliseconds in application code. One shard gets
  * half of the window, which keeps the shard busy for clients with a round trip of up to 200 ms.
@@ -38,7 +38,7 @@ const LOOK_MS = 125;
 const STREAM_MIN = 16;
 
 export class CallWindow {
-  #calls = CALLS_MIN;
+  #calls = WINDOW_CALLS_MIN;
   #answered = 0;
   #latencySumMs = 0;
   #sinceMs: TimeMs | undefined;
@@ -48,7 +48,7 @@ export class CallWindow {
   /** The value of `#meter.applicationMs` when the current measurement began. */
   #applicationMs = 0;
   /** For each of the last measurements, the number of calls whose application code would run for `WORK_MS`. */
-  #affordable: readonly number[] = [CALLS_MIN];
+  #affordable: readonly number[] = [WINDOW_CALLS_MIN];
 
   constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {
     this.#meter = meter;
@@ -94,10 +94,10 @@ export class CallWindow {
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;
-    const affordable = workMs < BUSY_SHARE * passedMs ? CALLS_MIN : (WORK_MS * this.#answered) / workMs;
+    const affordable = workMs < BUSY_SHARE * passedMs ? WINDOW_CALLS_MIN : (WORK_MS * this.#answered) / workMs;
     const reachable = this.#calls * 2 ** (passedMs / LOOK_MS);
     this.#affordable = [...this.#affordable, affordable].slice(-EXPENSIVE_MEASUREMENTS);
     const kept = Math.min(this.#calls, Math.max(...this.#affordable));
-    return Math.min(CALLS_MIN, Math.max(EXPENSIVE_CALLS_MIN, kept, Math.min(affordable, reachable)));
+    return Math.min(WINDOW_CALLS_MIN, Math.max(EXPENSIVE_CALLS_MIN, kept, Math.min(affordable, reachable)));
   }
 }

@@ -9,9 +9,9 @@ import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { inputBytes } from "../../shared/input/input-bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
-import type { LookUp } from "../../shared/objects/port.js";
+import type { MemoryLimitedQuery } from "../../shared/objects/port.js";
 import type { SessionState } from "../../shared/types/session.js";
-import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { timeoutOf } from "../api/options.js";
@@ -29,11 +29,11 @@ const CONSISTENCY_STALE = 2;
  * The context of a gRPC call: its abort signal, metadata and memory accounting. Calls in a call stream have no signal.
  * They end by their timeout, and their answers are dropped if the client is gone.
  */
-export interface CallLimit {
+export interface GrpcCallContext {
   readonly signal?: AbortSignal;
   /** Metadata of the gRPC call, or of the whole call stream. */
   readonly metadata: Metadata;
-  readonly bytes: Pick<CallBytes, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
+  readonly bytes: Pick<CallMemoryAccount, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
 }
 
 export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
@@ -97,7 +97,7 @@ export class DataCalls {
     this.#mayLog = oncePerMinute(env.now);
   }
 
-  async propose(request: ProposeOnWire, limit: CallLimit): Promise<ProposeReply> {
+  async propose(request: ProposeOnWire, limit: GrpcCallContext): Promise<ProposeReply> {
     const { timeoutMs, command, atCommit } = request;
     const shardId = request.shardId ?? 0;
     refuseObjectShard(this.#host, shardId);
@@ -116,23 +116,23 @@ export class DataCalls {
       notifyCommit ? { notifyCommit, ...options } : options,
     );
     const outcome = await (notifyCommit ? state.committed : state.completed);
-    const { result, index } = outcome.code === "committed" ? outcome : completedOf(outcome);
+    const { result, index } = outcome.code === "committed" ? outcome : throwUnlessCompleted(outcome);
     const leader = this.#registry.leaderOf(shardId);
     const { value, data } = resultToWire(result ?? { value: 0 }, index);
     return { value, data, index, leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
   }
 
-  async proposeBatch(request: BatchOnWire, limit: Pick<CallLimit, "signal">): Promise<BatchReply> {
+  async proposeBatch(request: BatchOnWire, limit: Pick<GrpcCallContext, "signal">): Promise<BatchReply> {
     const { commands, timeoutMs } = request;
     const session = this.#host.getNoOPSession(request.shardId ?? 0);
     refuseObjectShard(this.#host, session.shardId);
     const state = this.#host.proposeBatch(session, commands ?? [], callOptions(timeoutMs, limit));
-    const { results, index } = completedOf(await state.completed);
+    const { results, index } = throwUnlessCompleted(await state.completed);
     // Only the index of the last entry is known.
     return { results: (results ?? []).map((r, i, all) => resultToWire(r, i === all.length - 1 ? index : 0)) };
   }
 
-  async read(request: ReadOnWire, limit: CallLimit): Promise<ReadReply> {
+  async read(request: ReadOnWire, limit: GrpcCallContext): Promise<ReadReply> {
     const { consistency, timeoutMs, maxAgeMs } = request;
     const shardId = request.shardId ?? 0;
     const options = maxAgeMs ? { maxAgeMs, ...callOptions(timeoutMs, limit) } : callOptions(timeoutMs, limit);
@@ -140,7 +140,7 @@ export class DataCalls {
     const cold = this.#host.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
     const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
-    if (state !== undefined) completedOf(await state.completed);
+    if (state !== undefined) throwUnlessCompleted(await state.completed);
     const deadlineMs = state?.deadlineMs ?? this.#env.now() + timeoutOf(options);
     try {
       const { data, found } = foundToWire(await this.#lookUp(shardId, query, deadlineMs, limit));
@@ -150,7 +150,7 @@ export class DataCalls {
     }
   }
 
-  #lookUp(shardId: number, query: Uint8Array, deadlineMs: number, { bytes, signal }: CallLimit): unknown {
+  #lookUp(shardId: number, query: Uint8Array, deadlineMs: number, { bytes, signal }: GrpcCallContext): unknown {
     const host = this.#host;
     // Most queries need not wait for memory or behind other queries, so they skip the queue and its promises.
     if (bytes.nextTurn === undefined && host.mayLookUpNow(shardId))
@@ -162,10 +162,10 @@ export class DataCalls {
    * Starts a watch. It ends with an error, or when the signal of `limit` aborts. A returned reply is not kept in
    * memory.
    */
-  watch(request: WatchOnWire, limit: CallLimit): AsyncIterator<WatchReply> {
+  watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterator<WatchReply> {
     const { query, afterIndex, timeoutMs } = request;
     const shardId = request.shardId ?? 0;
-    const lookUp: LookUp = (find) => limit.bytes.lookUp(find);
+    const lookUp: MemoryLimitedQuery = (find) => limit.bytes.lookUp(find);
     const options = { ...callOptions(timeoutMs, limit), after: afterIndex ?? 0, lookUp };
     const watch = holdsObjects(this.#host, shardId)
       ? this.#objects.watch(shardId, query ?? NOTHING, options, limit.metadata)
@@ -187,14 +187,14 @@ export class DataCalls {
     return { next, return: leave };
   }
 
-  async openSession(request: OpenOnWire, limit: CallLimit): Promise<SessionState> {
+  async openSession(request: OpenOnWire, limit: GrpcCallContext): Promise<SessionState> {
     const shardId = request.shardId ?? 0;
     const session = await this.#host.syncGetSession(shardId, callOptions(request.timeoutMs, limit));
     const { clientId, seriesId, respondedTo } = session;
     return { shardId, clientId, seriesId, respondedTo };
   }
 
-  async closeSession(request: CloseOnWire, limit: CallLimit): Promise<Record<string, never>> {
+  async closeSession(request: CloseOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
     const session = sessionFromWire(request.session);
     if (session === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no session is given");
     await this.#host.syncCloseSession(session, callOptions(request.timeoutMs, limit));
@@ -213,13 +213,16 @@ export class DataCalls {
   }
 }
 
-export function callOptions(timeoutMs: number | null | undefined, { signal }: Pick<CallLimit, "signal">): CallOptions {
+export function callOptions(
+  timeoutMs: number | null | undefined,
+  { signal }: Pick<GrpcCallContext, "signal">,
+): CallOptions {
   const isRemote = true;
   if (signal === undefined) return timeoutMs ? { timeoutMs, isRemote } : { isRemote };
   return timeoutMs ? { timeoutMs, signal, isRemote } : { signal, isRemote };
 }
 
-export function completedOf(outcome: RequestResult): RequestResult {
+export function throwUnlessCompleted(outcome: RequestResult): RequestResult {
   if (outcome.code !== "completed") throw errorOf(outcome);
   return outcome;
 }

@@ -18,12 +18,12 @@ import { Access, type ApiNetwork, copyCaller } from "../../shared/access/index.j
 import {
   Connection,
   canRetryOnAnotherHost,
+  createCallLimit,
   DEFAULT_TIMEOUT_MS,
   GRACE_MS,
   HostLink,
   HostRanking,
-  isOfShard,
-  limitOf,
+  isErrorFromReplica,
   SilenceError,
 } from "../../shared/client/port.js";
 import type { Metrics } from "../../shared/env/env.js";
@@ -35,9 +35,9 @@ import { type AnswerSent, DEPLOYMENT_KEY, type ForwardSent } from "../../shared/
 import type { RegistryFeed } from "../api/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
-export const FORWARDED = "drumline-forwarded";
+export const FORWARDED_METADATA_KEY = "drumline-forwarded";
 /** Metadata key of forwarded calls that carry the name and role of their caller. Hosts before 0.4 send neither. */
-export const FOR_CALLER = "drumline-for-caller";
+export const FOR_CALLER_METADATA_KEY = "drumline-for-caller";
 
 /** Timeout for connecting to the host that a caller names. That host may be dead, and the caller has others to try. */
 const REACH_MS = 500;
@@ -93,7 +93,7 @@ export class Forwarder {
    */
   async forward<T>(refused: RefusedCall, call: (link: HostLink, timeoutMs: number) => Promise<T>): Promise<T> {
     const { shardId, refusal, metadata, signal } = refused;
-    if (metadata.get(FORWARDED).length > 0 || !isLocalRefusal(refusal)) throw refusal;
+    if (metadata.get(FORWARDED_METADATA_KEY).length > 0 || !isLocalRefusal(refusal)) throw refusal;
     const { now, hostId, registry } = this.#options;
     const endMs = now() + (refused.timeoutMs || DEFAULT_TIMEOUT_MS);
     const hosts = (await registry.hostsOf(shardId)).filter((host) => host.hostId !== hostId);
@@ -117,7 +117,7 @@ export class Forwarder {
         if (isGone) this.#ranking.onUnreachable(link.address);
         if (error.code === "DL_ERR_TIMEOUT") this.#ranking.onTimeout(link.address, shardId);
         if (!canRetryOnAnotherHost(error)) throw isGone ? brokenConnectionError(link.address, error) : error;
-        if (isOfShard(error) || error.code === "DL_ERR_PERMISSION_DENIED") last = error;
+        if (isErrorFromReplica(error) || error.code === "DL_ERR_PERMISSION_DENIED") last = error;
       }
     }
     throw last;
@@ -137,7 +137,7 @@ export class Forwarder {
       throw new OpError("DL_ERR_NOT_IMPLEMENTED", "this kind of call needs a newer version on the host", {
         outcome: "rejected",
       });
-    if (metadata.get(FORWARDED).length > 0)
+    if (metadata.get(FORWARDED_METADATA_KEY).length > 0)
       throw new OpError("DL_ERR_INVALID_OPERATION", "the call was already forwarded, and cannot be forwarded again");
     const shardId = request.shardId ?? 0;
     const givenMs = request.timeoutMs || DEFAULT_TIMEOUT_MS;
@@ -157,7 +157,7 @@ export class Forwarder {
       const answer = await link.ask(
         shardId,
         objectCall ? { objectCall } : { objectList: request },
-        limitOf(request.timeoutMs),
+        createCallLimit(request.timeoutMs),
       );
       this.#forwarded?.add();
       return answer;
@@ -176,7 +176,7 @@ export class Forwarder {
     let link = links.get(address);
     if (link === undefined) {
       const passed = this.#forwardingMetadata();
-      passed.set(FOR_CALLER, "1");
+      passed.set(FOR_CALLER_METADATA_KEY, "1");
       copyCaller(metadata, passed);
       link = new HostLink(this.#link(address).connection, passed);
       links.set(address, link);
@@ -201,7 +201,7 @@ export class Forwarder {
 
   #forwardingMetadata(): Metadata {
     const metadata = new Metadata();
-    metadata.set(FORWARDED, this.#options.hostId);
+    metadata.set(FORWARDED_METADATA_KEY, this.#options.hostId);
     const deploymentId = this.#options.deploymentId?.() ?? 0;
     if (deploymentId !== 0) metadata.set(DEPLOYMENT_KEY, String(deploymentId));
     return metadata;

@@ -32,9 +32,9 @@ import { checkAddress } from "../api/options.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
-import { askHandlers } from "./ask-calls.js";
+import { askHostHandlers } from "./ask-calls.js";
 import { CallStreams, type CallsDuplex } from "./call-streams.js";
-import { callOptions, completedOf, DataCalls } from "./data-calls.js";
+import { callOptions, DataCalls, throwUnlessCompleted } from "./data-calls.js";
 import { Forwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
@@ -171,7 +171,7 @@ function handlers(
   return {
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
-    ...askHandlers(host, registry),
+    ...askHostHandlers(host, registry),
     ...pinHandlers(host),
     ...uploadHandlers(host, apps),
     async getNodeHostInfo(request) {
@@ -324,25 +324,25 @@ function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
       const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
       const call = callOptions(timeoutMs, { signal });
       const state = host.requestAddReplica(shardId, replicaId, target, configChangeIndex, call);
-      return { configChangeIndex: completedOf(await state.completed).index };
+      return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     async requestAddNonVoting(request, { signal }) {
       const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
       const call = callOptions(timeoutMs, { signal });
       const state = host.requestAddNonVoting(shardId, replicaId, target, configChangeIndex, call);
-      return { configChangeIndex: completedOf(await state.completed).index };
+      return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     async requestDeleteReplica(request, { signal }) {
       const { shardId, replicaId, configChangeIndex, timeoutMs } = request;
       const call = callOptions(timeoutMs, { signal });
       const state = host.requestDeleteReplica(shardId, replicaId, configChangeIndex, call);
-      return { configChangeIndex: completedOf(await state.completed).index };
+      return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     async requestAddWitness(request, { signal }) {
       const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
       const call = callOptions(timeoutMs, { signal });
       const state = host.requestAddWitness(shardId, replicaId, target, configChangeIndex, call);
-      return { configChangeIndex: completedOf(await state.completed).index };
+      return { configChangeIndex: throwUnlessCompleted(await state.completed).index };
     },
     requestLeaderTransfer(request, { signal }) {
       const { shardId, targetReplicaId, timeoutMs } = request;

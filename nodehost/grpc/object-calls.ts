@@ -17,17 +17,17 @@ import {
   type ObjectCall,
   type ObjectCallOptions,
   type ObjectWatchOptions,
-  typeForBrowser,
+  stripBrowserPrefix,
 } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
-import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { BlockSent } from "../../shared/wire/calls.js";
 import type { AnswerSent, ForwardSent } from "../../shared/wire/index.js";
 import type { AttachedObjects, HostCalls } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
-import { type ArrivedBlock, BlockAnswers } from "./block-answers.js";
-import { FOR_CALLER, FORWARDED, type Forwarder } from "./forwarder.js";
+import { CallBlockAnswers, type ReceivedCallBlock } from "./block-answers.js";
+import { FOR_CALLER_METADATA_KEY, FORWARDED_METADATA_KEY, type Forwarder } from "./forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
@@ -54,7 +54,7 @@ export type ObjectListOnWire = Sent<{
 
 interface ObjectLimit {
   readonly metadata: Metadata;
-  readonly bytes: Pick<CallBytes, "lookUp">;
+  readonly bytes: Pick<CallMemoryAccount, "lookUp">;
 }
 
 const NOTHING = new Uint8Array(0);
@@ -95,7 +95,7 @@ export class ObjectService {
     }
     demandRoleFor(request, metadata);
     // A backup must distinguish a shard of another app from one that is not ready, even on a host without objects.
-    if (operation?.checksApp) demandObjects(this.#options.host, shardId);
+    if (operation?.checksApp) throwUnlessObjectShard(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;
     const call = {
@@ -109,7 +109,7 @@ export class ObjectService {
       needsSchema,
     };
     const admitted =
-      typeForBrowser(call.type) !== undefined
+      stripBrowserPrefix(call.type) !== undefined
         ? asUserCall({ ...call, caller: request.caller ?? "", isFromServer: request.isFromServer === true }, metadata)
         : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
@@ -119,9 +119,9 @@ export class ObjectService {
 
   /**
    * Starts a block (a batch) of object calls, or throws. No further role check is needed: in a block, a type that is
-   * empty or has `BROWSER_MARK` gets no special treatment, and is simply an unknown object type.
+   * empty or has `BROWSER_TYPE_PREFIX` gets no special treatment, and is simply an unknown object type.
    */
-  callAll(request: BlockSent, block: ArrivedBlock, metadata: Metadata): void {
+  callAll(request: BlockSent, block: ReceivedCallBlock, metadata: Metadata): void {
     const shardId = request.shardId ?? 0;
     const header = {
       shardId,
@@ -137,7 +137,7 @@ export class ObjectService {
       timeoutMs: request.timeoutMs || undefined,
       leader: () => this.#leaderOf(shardId),
     };
-    this.#objects().callAll(new BlockAnswers(block, content));
+    this.#objects().callAll(new CallBlockAnswers(block, content));
   }
 
   #leaderOf(shardId: number): { readonly leaderReplicaId: number; readonly leaderTerm: number } {
@@ -167,14 +167,14 @@ export class ObjectService {
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
     // A host before 0.4 does not say on whose behalf it forwards, and with its certificate a query could name any
     // caller.
-    if (metadata.get(FORWARDED).length > 0 && metadata.get(FOR_CALLER).length === 0) {
+    if (metadata.get(FORWARDED_METADATA_KEY).length > 0 && metadata.get(FOR_CALLER_METADATA_KEY).length === 0) {
       throw new OpError(
         "DL_ERR_SHARD_NOT_READY",
         `a host before 0.4 cannot forward a watch: ask a host with a replica of shard ${shardId}`,
       );
     }
     const named = decodeWatchQuery(query);
-    if (typeForBrowser(named.type) !== undefined) {
+    if (stripBrowserPrefix(named.type) !== undefined) {
       const admitted = asUserCall(named, metadata);
       const needsAuthorize = admitted.needsAuthorize === true;
       return this.#objects().watch(shardId, encodeWatchQuery(admitted), { ...options, needsAuthorize });
@@ -210,7 +210,7 @@ function operationOf({ type, name }: Pick<ObjectCallOnWire, "type" | "name">): O
 /** Throws DL_ERR_PERMISSION_DENIED if the call needs a higher role than "data", and the caller lacks that role. */
 function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   const type = request.type ?? "";
-  if (typeForBrowser(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
+  if (stripBrowserPrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
   if (!isOperationCall({ type })) return;
   // An unknown operation needs "admin", because this host may forward it, with its own certificate, to a later version.
   const role = operationOf(request)?.role ?? "admin";
@@ -220,7 +220,7 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
 /** Returns the call that a web server makes in the name of a user. Throws unless the server may name callers. */
 function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
-  const type = typeForBrowser(call.type) ?? call.type;
+  const type = stripBrowserPrefix(call.type) ?? call.type;
   if (!call.caller || (isOperationCall({ type }) && !operationSpec(call.name)?.isOpenToBrowsers)) {
     throw invalid("a browser client's call needs a caller, and an object or a collection");
   }
@@ -234,7 +234,7 @@ export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number
 }
 
 /** Throws DL_ERR_INVALID_OPERATION if the shard runs here with another kind of state machine. */
-export function demandObjects(host: Pick<HostCalls, "machineOf">, shardId: number): void {
+export function throwUnlessObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
   if (host.machineOf(shardId) === undefined || holdsObjects(host, shardId)) return;
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds no objects`);
 }

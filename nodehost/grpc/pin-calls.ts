@@ -12,7 +12,7 @@ import type { Handlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { PinnedState } from "../api/exporter.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { callOptions } from "./data-calls.js";
-import { demandObjects } from "./object-calls.js";
+import { throwUnlessObjectShard } from "./object-calls.js";
 
 type PinHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
 
@@ -30,7 +30,7 @@ export function pinHandlers(host: HostCalls): PinHandlers {
   return {
     async *pinState({ shardId, timeoutMs }, { signal }) {
       // Only shards of objects can be pinned: a custom state machine need not support two prepared snapshots at a time.
-      demandObjects(host, shardId);
+      throwUnlessObjectShard(host, shardId);
       await pins.get(shardId)?.close();
       const pin = await host.pinState(shardId, callOptions(timeoutMs, { signal }));
       pins.set(shardId, pin);

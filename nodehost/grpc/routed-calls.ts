@@ -1,12 +1,12 @@
 /** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
 
-import { type HostLink, limitOf, Newest } from "../../shared/client/port.js";
+import { createCallLimit, type HostLink, LatestValueBuffer } from "../../shared/client/port.js";
 import { type AnswerSent, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type {
   BatchOnWire,
-  CallLimit,
   CloseOnWire,
   DataCalls,
+  GrpcCallContext,
   OpenOnWire,
   ProposeOnWire,
   ReadOnWire,
@@ -33,29 +33,31 @@ export class RoutedCalls {
     this.#forwarder = forwarder;
   }
 
-  async propose(request: ProposeOnWire, limit: CallLimit): Promise<Reply<"propose">> {
+  async propose(request: ProposeOnWire, limit: GrpcCallContext): Promise<Reply<"propose">> {
     try {
       return await this.#local.propose(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
         const question = { propose: { ...request, timeoutMs } };
-        return (await link.ask(request.shardId ?? 0, question, limitOf(timeoutMs, limit.signal))).propose ?? {};
+        return (await link.ask(request.shardId ?? 0, question, createCallLimit(timeoutMs, limit.signal))).propose ?? {};
       });
     }
   }
 
-  async proposeBatch(request: BatchOnWire, limit: CallLimit): Promise<Reply<"proposeBatch">> {
+  async proposeBatch(request: BatchOnWire, limit: GrpcCallContext): Promise<Reply<"proposeBatch">> {
     try {
       return await this.#local.proposeBatch(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
         const question = { proposeBatch: { ...request, commands: [...(request.commands ?? [])], timeoutMs } };
-        return (await link.ask(request.shardId ?? 0, question, limitOf(timeoutMs, limit.signal))).proposeBatch ?? {};
+        return (
+          (await link.ask(request.shardId ?? 0, question, createCallLimit(timeoutMs, limit.signal))).proposeBatch ?? {}
+        );
       });
     }
   }
 
-  async read(request: ReadOnWire, limit: CallLimit): Promise<Reply<"read">> {
+  async read(request: ReadOnWire, limit: GrpcCallContext): Promise<Reply<"read">> {
     try {
       return await this.#local.read(request, limit);
     } catch (refusal) {
@@ -64,7 +66,7 @@ export class RoutedCalls {
         // Refuses the answer if there is no memory for it.
         await limit.bytes.lookUp(async () => {
           const question = { read: { ...request, timeoutMs } };
-          reply = (await link.ask(request.shardId ?? 0, question, limitOf(timeoutMs, limit.signal))).read ?? {};
+          reply = (await link.ask(request.shardId ?? 0, question, createCallLimit(timeoutMs, limit.signal))).read ?? {};
           return reply.data;
         });
         return reply;
@@ -76,7 +78,7 @@ export class RoutedCalls {
    * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. A returned
    * reply is not kept in memory.
    */
-  watch(request: WatchOnWire, limit: CallLimit): AsyncIterable<Sent<WatchReply>> {
+  watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterable<Sent<WatchReply>> {
     let replies: Replies | undefined;
     const open = async (opened: Replies): Promise<IteratorResult<Sent<WatchReply>>> => {
       const first = await opened.next();
@@ -89,7 +91,7 @@ export class RoutedCalls {
         return await open(this.#local.watch(request, limit));
       } catch (refusal) {
         return await this.#forward(refusal, { request, limit }, ({ address }, timeoutMs) => {
-          const call = limitOf(timeoutMs, limit.signal);
+          const call = createCallLimit(timeoutMs, limit.signal);
           const link = this.#forwarder.forCaller(address, limit.metadata);
           return open(relay(link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, call, true), limit));
         });
@@ -100,31 +102,35 @@ export class RoutedCalls {
     return { [Symbol.asyncIterator]: () => ({ next, return: leave }) };
   }
 
-  async openSession(request: OpenOnWire, limit: CallLimit): Promise<NonNullable<CloseOnWire["session"]>> {
+  async openSession(request: OpenOnWire, limit: GrpcCallContext): Promise<NonNullable<CloseOnWire["session"]>> {
     try {
       return await this.#local.openSession(request, limit);
     } catch (refusal) {
       return await this.#forward(refusal, { request, limit }, (link, timeoutMs) =>
-        link.call(NODE_HOST_SERVICE.openSession, { ...request, timeoutMs }, limitOf(timeoutMs, limit.signal)),
+        link.call(NODE_HOST_SERVICE.openSession, { ...request, timeoutMs }, createCallLimit(timeoutMs, limit.signal)),
       );
     }
   }
 
-  async closeSession(request: CloseOnWire, limit: CallLimit): Promise<object> {
+  async closeSession(request: CloseOnWire, limit: GrpcCallContext): Promise<object> {
     try {
       return await this.#local.closeSession(request, limit);
     } catch (refusal) {
       const shardId = request.session?.shardId ?? 0;
       const { timeoutMs = 0 } = request;
       return await this.#forward(refusal, { request: { shardId, timeoutMs }, limit }, (link, leftMs) =>
-        link.call(NODE_HOST_SERVICE.closeSession, { ...request, timeoutMs: leftMs }, limitOf(leftMs, limit.signal)),
+        link.call(
+          NODE_HOST_SERVICE.closeSession,
+          { ...request, timeoutMs: leftMs },
+          createCallLimit(leftMs, limit.signal),
+        ),
       );
     }
   }
 
   #forward<T>(
     refusal: unknown,
-    { request, limit }: { readonly request: OpenOnWire; readonly limit: CallLimit },
+    { request, limit }: { readonly request: OpenOnWire; readonly limit: GrpcCallContext },
     call: RemoteCall<T>,
   ): Promise<T> {
     const { signal, metadata } = limit;
@@ -138,9 +144,9 @@ export class RoutedCalls {
  * a slow reader. The generators that pass a reply on keep a reference to it while they wait, so its data is cleared
  * after delivery.
  */
-async function* relay(source: AsyncIterable<Relayed>, limit: CallLimit): AsyncGenerator<WatchReply> {
+async function* relay(source: AsyncIterable<Relayed>, limit: GrpcCallContext): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();
-  const newest = new Newest<Relayed>();
+  const newest = new LatestValueBuffer<Relayed>();
   const read = async (): Promise<void> => {
     for await (const reply of source) {
       waiting.setAnswer(0);

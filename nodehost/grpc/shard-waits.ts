@@ -5,18 +5,18 @@
  * load that made it wait.
  */
 import { GRACE_MS, SILENCE_MS } from "../../shared/client/port.js";
-import type { CallSlices } from "../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 
 /** The largest value of `ShardWait.wait_ms`. */
 const UNLIMITED_MS = 2 ** 32 - 1;
 
-export class ShardWaits {
-  readonly #slices: Pick<CallSlices, "hasWaiting"> | undefined;
+export class ShardWaitTracker {
+  readonly #slices: Pick<CallScheduler, "hasWaiting"> | undefined;
   /** The slowest recent answer of each shard. */
   readonly #slowest = new Map<ShardId, { readonly latencyMs: number; readonly answeredMs: TimeMs }>();
 
-  constructor(slices?: Pick<CallSlices, "hasWaiting">) {
+  constructor(slices?: Pick<CallScheduler, "hasWaiting">) {
     this.#slices = slices;
   }
 

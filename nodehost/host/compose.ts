@@ -5,7 +5,7 @@
 
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { bothMetrics, TextMetrics } from "../../shared/env/text-metrics.js";
+import { TextMetrics, teeMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -14,23 +14,24 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
 import { findDeployment } from "../agent/find-deployment.js";
-import { CrashCheck } from "../api/crash-check.js";
-import { DataCheck } from "../api/data-check.js";
-import { DataReader } from "../api/data-reader.js";
+import { PostCrashDataCheck } from "../api/crash-check.js";
+import { PeriodicDataCheck } from "../api/data-check.js";
+import { ReplicaDataVerifier } from "../api/data-reader.js";
 import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
 import { LeaderHub } from "../api/leader-hub.js";
-import { LeaderRuns } from "../api/leader-runs.js";
+import { WhileLeaderRunners } from "../api/leader-runs.js";
 import { CLOSE_TIMEOUT_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { SessionExpiry } from "../api/session-expiry.js";
 import { DurableAddressBook } from "../datadir/address-book.js";
 import { dataPaths } from "../datadir/data-paths.js";
 import { DirectoryWatch } from "../datadir/directory-watch.js";
-import { DiskReserve, startOnReserve } from "../datadir/disk-reserve.js";
+import { DiskReserve, writeReleasingReserveIfFull } from "../datadir/disk-reserve.js";
 import {
   DEFAULT_DEPLOYMENT_ID,
   type ExpectedIdentity,
+  explainPermissionError,
   type HostIdentity,
   lockDirectory,
   openHostFile,
@@ -38,18 +39,17 @@ import {
   type StoredLevels,
   storeDeployment,
   storeLevels,
-  withOwner,
 } from "../datadir/host-dir.js";
-import { MachineDirectories } from "../datadir/machine-directories.js";
+import { StateMachineDirectories } from "../datadir/machine-directories.js";
 import { PEERS_FILE, PeerRegister } from "../datadir/peer-register.js";
 import { RowFile } from "../datadir/row-file.js";
 import { type DirectoryRefusal, Engine } from "../engine/index.js";
 import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../logdb/port.js";
 import { openWalLogDb } from "../logdb/wal-open.js";
-import { HostLevel } from "../peers/host-level.js";
+import { HostFeatureLevel } from "../peers/host-level.js";
 import { PeerClocks } from "../peers/peer-clocks.js";
-import { PeerContacts } from "../peers/peer-contacts.js";
+import { PeerConnectivityCheck } from "../peers/peer-contacts.js";
 import { PeerGate } from "../peers/peer-gate.js";
 import { withPeerLevels } from "../peers/peer-rules.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
@@ -70,7 +70,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
     const expected = await expectedIdentityOf(options, files, env);
     const openIdentity = () => openHostFile(files, options.dataDir, expected, env);
-    const { identity, levels } = await startOnReserve(files, options.dataDir, openIdentity);
+    const { identity, levels } = await writeReleasingReserveIfFull(files, options.dataDir, openIdentity);
     const isChosen = expected.deploymentId !== undefined || levels.levelInForce > 0;
     const takeDeployment = isChosen ? undefined : deploymentTaker(files, options.dataDir, identity);
     const fatal = new FatalRelay(options);
@@ -82,7 +82,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
       crc32: env.crc32,
     });
     await snapshots.removeOrphans(recordedSnapshots(logDb));
-    const machines = new MachineDirectories(files, options.dataDir);
+    const machines = new StateMachineDirectories(files, options.dataDir);
     await machines.removeOrphans(logDb.recovery().removed);
     const addressBook = await openRegistry(options, { env, files, identity });
     cleanup.add("address book", async () => addressBook.close?.());
@@ -103,7 +103,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const parts = { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers };
     const engine: Engine = makeEngine(options, parts);
     cleanup.add("replicas", () => engine.close());
-    const contacts = new PeerContacts({ env, hostId: identity.hostId, transport });
+    const contacts = new PeerConnectivityCheck({ env, hostId: identity.hostId, transport });
     const gate = new PeerGate({ env, engine, peers, addressBook, transport, contacts, clocks });
     const { raftAddress } = await transport.start(gate);
     addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
@@ -119,12 +119,18 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
     const network = { raftAddress, transport, addressBook, contacts, level, clock, takeDeployment };
-    const replicas = { engine, reader, leaders, leaderRuns: new LeaderRuns(env), machineWarnings: new Set<string>() };
+    const replicas = {
+      engine,
+      reader,
+      leaders,
+      leaderRuns: new WhileLeaderRunners(env),
+      machineWarnings: new Set<string>(),
+    };
     return { ...network, ...replicas, env, metrics, files, identity, logDb, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
     await cleanup.run(env, CLOSE_TIMEOUT_MS).catch(() => {});
-    throw await withOwner(error);
+    throw await explainPermissionError(error);
   }
 }
 
@@ -132,11 +138,11 @@ function checkData(
   { dataDir, dataCheckIntervalMs, files: simulated }: NodeHostOptions,
   { env, files, snapshots, engine }: Pick<Parts, "env" | "files" | "engine"> & { readonly snapshots: SnapshotStore },
   cleanup: CleanupStack,
-): DataReader {
+): ReplicaDataVerifier {
   const intervalMs = dataCheckIntervalMs ?? (simulated === undefined ? LIMITS.dataCheckIntervalMs : 0);
-  const reader = new DataReader(env, snapshots, engine.slicer);
-  const check = new DataCheck({ env, files, dataDir, engine, reader, intervalMs });
-  const afterCrash = new CrashCheck(env, reader);
+  const reader = new ReplicaDataVerifier(env, snapshots, engine.slicer);
+  const check = new PeriodicDataCheck({ env, files, dataDir, engine, reader, intervalMs });
+  const afterCrash = new PostCrashDataCheck(env, reader);
   engine.onStarted = (replica) => afterCrash.started(replica);
   cleanup.add("check of the data", async () => {
     afterCrash.close();
@@ -192,7 +198,7 @@ function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity):
 function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics): Env {
   const given = env ?? createRealEnv(logger === undefined ? {} : { logger });
   const others = metrics ?? given.metrics;
-  return { ...given, metrics: others === noMetrics ? own : bothMetrics(own, others) };
+  return { ...given, metrics: others === noMetrics ? own : teeMetrics(own, others) };
 }
 
 /**
@@ -269,9 +275,14 @@ function openLogDb(options: NodeHostOptions, context: LogContext): Promise<LogDb
   });
 }
 
-function makeLevel({ dataDir, master }: NodeHostOptions, files: Files, env: Env, stored: StoredLevels): HostLevel {
+function makeLevel(
+  { dataDir, master }: NodeHostOptions,
+  files: Files,
+  env: Env,
+  stored: StoredLevels,
+): HostFeatureLevel {
   const hasMasters = master !== undefined;
-  return new HostLevel({ env, hasMasters, stored, store: (levels) => storeLevels(files, dataDir, levels) });
+  return new HostFeatureLevel({ env, hasMasters, stored, store: (levels) => storeLevels(files, dataDir, levels) });
 }
 
 interface TransportContext {
@@ -280,7 +291,7 @@ interface TransportContext {
   readonly logDb: LogDb;
   readonly addressBook: AddressBook;
   readonly tls: TransportTls | undefined;
-  readonly level: HostLevel;
+  readonly level: HostFeatureLevel;
   readonly clock: HostClock;
 }
 
@@ -315,7 +326,7 @@ function makeTransport(options: NodeHostOptions, context: TransportContext): Tra
 
 interface EngineContext extends Omit<TransportContext, "tls" | "level" | "clock"> {
   readonly snapshots: SnapshotStore;
-  readonly machines: MachineDirectories;
+  readonly machines: StateMachineDirectories;
   readonly transport: Transport;
   readonly leaders: LeaderHub;
   readonly events: EventHub;

@@ -11,8 +11,8 @@ import { HostCalls } from "../api/host-calls.js";
 import { CLOSE_TIMEOUT_MS, type NodeHostOptions, timeoutOf } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { Readiness } from "../api/readiness.js";
-import { noLongerThan } from "../api/waiting.js";
-import { lendMachineCode } from "../objects/app.js";
+import { awaitWithinTimeout } from "../api/waiting.js";
+import { injectStateMachineModule } from "../objects/app.js";
 import { objectCalls } from "../objects/host.js";
 import { serveObjects } from "../objects/http/gateway.js";
 import * as machineCode from "../objects/machines.js";
@@ -60,7 +60,12 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     checkOptions(options);
     const opening = NodeHost.#open(options);
     try {
-      return await noLongerThan(options.env ?? createRealEnv(), call, `opening ${options.dataDir}`, () => opening);
+      return await awaitWithinTimeout(
+        options.env ?? createRealEnv(),
+        call,
+        `opening ${options.dataDir}`,
+        () => opening,
+      );
     } catch (error) {
       // The host may finish opening after a timeout or cancellation.
       opening.then((host) => host.close()).catch(() => {});
@@ -111,7 +116,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
 
   /** @internal */
   protected prepareApp(app: App | undefined): void {
-    lendMachineCode(app, machineCode);
+    injectStateMachineModule(app, machineCode);
   }
 
   /**

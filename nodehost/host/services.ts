@@ -12,33 +12,33 @@ import { withPortOf } from "../../shared/input/host-port.js";
 import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { appWith, CREATE_ON_DISK } from "../../shared/types/storage.js";
+import { appNameForStorage, CREATE_ON_DISK } from "../../shared/types/storage.js";
 import { MasterAgent } from "../agent/agent.js";
 import { awaitDeployment } from "../agent/find-deployment.js";
-import { FullestDisk } from "../agent/fullest-disk.js";
+import { DiskSpaceMeter } from "../agent/fullest-disk.js";
 import { LoadMeter } from "../agent/load-meter.js";
-import { MachineSizes } from "../agent/machine-sizes.js";
+import { StateMachineSizeCache } from "../agent/machine-sizes.js";
 import { connectMasters } from "../agent/master-bus.js";
-import { MemberLags } from "../agent/member-lags.js";
-import { hostReport } from "../agent/report.js";
-import { ReportPace } from "../agent/report-pace.js";
+import { ReplicationLagTracker } from "../agent/member-lags.js";
+import { buildHostReport } from "../agent/report.js";
+import { ReportTiming } from "../agent/report-pace.js";
 import { RequestExecutor } from "../agent/request-executor.js";
 import { ShardLoads } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
-import { missedPeers, replicaInfo } from "../api/info.js";
+import { replicaInfo, silentPeersForReport } from "../api/info.js";
 import type { MasterLink } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { RegistryFeed } from "../api/registry-feed.js";
 import { pauseOrCancel } from "../api/waiting.js";
 import { warn } from "../api/warn.js";
-import { MachineDirectories } from "../datadir/machine-directories.js";
+import { StateMachineDirectories } from "../datadir/machine-directories.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import { type GrpcService, startNodeHostService } from "../grpc/grpc-service.js";
 import type { LogDb } from "../logdb/port.js";
-import type { PeerContacts } from "../peers/peer-contacts.js";
-import { REFUSED_TODO } from "../peers/peer-gate.js";
+import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
+import { REFUSED_DIRECTORY_ADVICE } from "../peers/peer-gate.js";
 import type { App } from "../rsm/index.js";
 
 export interface ServicesContext {
@@ -49,7 +49,7 @@ export interface ServicesContext {
   readonly metrics: Pick<TextMetrics, "totals">;
   readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
-  readonly contacts: PeerContacts;
+  readonly contacts: PeerConnectivityCheck;
   readonly takeDeployment: Parts["takeDeployment"];
   /** Resolves when the peers have answered about the restarted replicas, or could not be asked. */
   readonly asked: () => Promise<void>;
@@ -84,8 +84,8 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
-  const disk = new FullestDisk(files, options);
-  const sizes = new MachineSizes(new MachineDirectories(files, options.dataDir));
+  const disk = new DiskSpaceMeter(files, options);
+  const sizes = new StateMachineSizeCache(new StateMachineDirectories(files, options.dataDir));
   const loads = new ShardLoads({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
   if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
   const registry = new RegistryFeed(env);
@@ -108,7 +108,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
       guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env });
       undo.push(async () => guard?.close());
       const info = (): Promise<NodeHostInfo> =>
-        hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps });
+        buildHostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps });
       const address = options.apiListenAddress ?? options.apiAddress;
       service = await startNodeHostService({ host, address, env, apps, info, registry, guard });
       undo.push(service.close, async () => registry.close());
@@ -138,7 +138,7 @@ function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
   for (const app of given) {
     const create = Reflect.get(app, CREATE_ON_DISK);
-    const name = appWith(app.name, "disk");
+    const name = appNameForStorage(app.name, "disk");
     if (create !== undefined && !apps.has(name)) apps.set(name, { ...app, name, kind: "onDisk", create });
   }
   return apps;
@@ -187,7 +187,7 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
  */
 function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {
-    refuse({ code, detail: `${detail}; ${REFUSED_TODO}` });
+    refuse({ code, detail: `${detail}; ${REFUSED_DIRECTORY_ADVICE}` });
   } else if (code === "DL_ERR_HOST_REMOVED" && host.engineStats().replicas === 0) {
     refuse({ code, detail: `${detail}; ${REMOVED_TODO}` });
   } else env.logger.warn({ code, detail }, "a master refuses this host");
@@ -278,7 +278,7 @@ interface AgentContext {
   readonly apiAddress: string;
   readonly meter: LoadMeter;
   readonly loads: ShardLoads;
-  readonly disk: FullestDisk;
+  readonly disk: DiskSpaceMeter;
   readonly expiry: ExpiryWatch | undefined;
   /** Returns the warnings for the `accessWarnings` field of the reports to the masters. */
   readonly warnings: () => readonly string[];
@@ -294,8 +294,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   const executor = new RequestExecutor({ host, identity: host.identity, apps, files, dataDir, env, onDone: poke });
   await executor.open();
   const { mutualTls } = host.options;
-  const pace = new ReportPace(link);
-  const lags = new MemberLags();
+  const pace = new ReportTiming(link);
+  const lags = new ReplicationLagTracker();
   const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
   const clientHost: MasterClientHost = {
     hostId: host.hostId,
@@ -334,10 +334,10 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       return replica && replicaInfo(replica, env.now(), { skipStateHash: true });
     },
     info: async (sequence, stopping) => {
-      const silentPeers = () => missedPeers(context.engine, env.now(), pace.peerSilenceMs);
+      const silentPeers = () => silentPeersForReport(context.engine, env.now(), pace.peerSilenceMs);
       const { highestMaster } = executor;
       const state = { sequence, stopping, silentPeers, highestMaster, skipStateHash: true };
-      const report = await hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
+      const report = await buildHostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
       const clock = { clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs };
       const keyspaces = host.objects?.reports?.() ?? [];
       const certificate = rest.expiry && { certificate: rest.expiry.current };

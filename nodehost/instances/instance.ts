@@ -3,7 +3,12 @@
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { parseHostPort } from "../../shared/input/host-port.js";
-import { instanceAddress, instanceDirectory, instanceLabels, refuseFewer } from "../../shared/instances/index.js";
+import {
+  checkNoInstanceDropped,
+  instanceAddress,
+  instanceDirectory,
+  instanceLabels,
+} from "../../shared/instances/index.js";
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
 import { NodeHost } from "../host/nodehost.js";
 
@@ -28,7 +33,7 @@ export function createInstance(number: number, count: number): Instance {
     number,
     count,
     openHost: async (options) => {
-      await refuseFewer(options.dataDir, count, hostIdIn);
+      await checkNoInstanceDropped(options.dataDir, count, hostIdIn);
       return await NodeHost.open(optionsOf(options, number));
     },
   };

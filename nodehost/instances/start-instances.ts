@@ -1,6 +1,6 @@
 /** Runs several hosts of an application on one machine, each in a process of its own, so that they use all cores. */
 import type { Logger } from "../../shared/env/env.js";
-import { warnOfHeaps } from "../../shared/env/heap.js";
+import { warnIfHeapsExceedMemory } from "../../shared/env/heap.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { instancesForCores, Supervisor, startChild } from "../../shared/instances/index.js";
@@ -65,7 +65,7 @@ export function startInstances(options: InstancesOptions): Instances {
     );
   }
   const env = createRealEnv(logger === undefined ? {} : { logger });
-  warnOfHeaps(count, env.logger);
+  warnIfHeapsExceedMemory(count, env.logger);
   const supervisor = new Supervisor({
     count,
     data: module.href,

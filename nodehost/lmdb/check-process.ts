@@ -8,34 +8,34 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
 import { LIMITS } from "../../shared/limits.js";
 import type { CheckRequest } from "./live-reader.js";
-import { firstError, verdictOf, type WalkResult } from "./walk.js";
-import { WalkStep } from "./walk-steps.js";
+import { firstError, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
+import { CheckProgressLine } from "./walk-steps.js";
 
 /** Only the end of the child's output is kept. */
 const OUTPUT_LENGTH_MAX = 4_096;
 const IDLE_MS = 5_000;
 
 /** The idle child processes of a host, keyed by the path of the program that they run. */
-export type IdleChecks = Map<string, CheckProcess>;
+export type IdleCheckProcesses = Map<string, CheckProcess>;
 
 export class CheckProcess {
-  readonly #idle: IdleChecks;
+  readonly #idle: IdleCheckProcesses;
   readonly #program: string;
   readonly #child: ChildProcess;
   #stdout = "";
   #stderr = "";
   /** Kills the child when a check makes no progress, or when no further check comes. */
   #timer: NodeJS.Timeout | undefined;
-  #settle: ((result: WalkResult) => void) | undefined;
+  #settle: ((result: LmdbCheckResult) => void) | undefined;
 
   /** Takes the idle child for this program, if there is one. The caller must call its `check` immediately. */
-  static takeIdle(idle: IdleChecks, program: string): CheckProcess | undefined {
+  static takeIdle(idle: IdleCheckProcesses, program: string): CheckProcess | undefined {
     const found = idle.get(program);
     idle.delete(program);
     return found;
   }
 
-  constructor(idle: IdleChecks, program: string, env: NodeJS.ProcessEnv) {
+  constructor(idle: IdleCheckProcesses, program: string, env: NodeJS.ProcessEnv) {
     this.#idle = idle;
     this.#program = program;
     const child: ChildProcess = spawn(process.execPath, [program], { env, windowsHide: true });
@@ -43,7 +43,7 @@ export class CheckProcess {
     child.on("error", (error) => this.#onExit({ verdict: "notBegun", ended: error.message }));
     child.on("close", (code, signal) => {
       const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstError(this.#stderr));
-      this.#onExit({ verdict: verdictOf(this.#stdout, { signal, code }), ended });
+      this.#onExit({ verdict: verdictOfChildExit(this.#stdout, { signal, code }), ended });
     });
     // A process that could not be created for lack of descriptors has no pipes.
     child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#onOutput(text));
@@ -55,12 +55,12 @@ export class CheckProcess {
   }
 
   /** Runs one check. A large file takes a long time, so the timeout counts from the child's last sign of progress. */
-  async check(request: CheckRequest, signal: AbortSignal): Promise<WalkResult> {
+  async check(request: CheckRequest, signal: AbortSignal): Promise<LmdbCheckResult> {
     [this.#stdout, this.#stderr] = ["", ""];
     this.#killAfter(LIMITS.lmdbWalkMs, "ref");
     signal.addEventListener("abort", this.#kill);
     this.#child.stdin?.write(`${JSON.stringify(request)}\n`);
-    const result = await new Promise<WalkResult>((resolve) => {
+    const result = await new Promise<LmdbCheckResult>((resolve) => {
       this.#settle = resolve;
     });
     this.#settle = undefined;
@@ -72,7 +72,7 @@ export class CheckProcess {
     if (this.#settle === undefined) return;
     this.#timer?.refresh();
     this.#stdout = (this.#stdout + text.replaceAll(".", "")).slice(-OUTPUT_LENGTH_MAX);
-    if (this.#child.killed || !this.#stdout.includes(WalkStep.Sound)) return;
+    if (this.#child.killed || !this.#stdout.includes(CheckProgressLine.Sound)) return;
     if (this.#idle.has(this.#program)) this.#kill();
     else {
       this.#idle.set(this.#program, this);
@@ -81,7 +81,7 @@ export class CheckProcess {
     }
   }
 
-  #onExit(result: WalkResult): void {
+  #onExit(result: LmdbCheckResult): void {
     this.#retire();
     this.#settle?.(result);
   }

@@ -11,7 +11,7 @@ import { constants } from "node:os";
 import { join } from "node:path";
 import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
-import type { UseMark } from "./use-mark.js";
+import type { InUseMarkerFile } from "./use-mark.js";
 
 /**
  * Size of the test file that is written after a commit has failed with EIO, which a full disk can cause. If the test
@@ -32,12 +32,12 @@ const NEW_ROOM_BYTES = 64 * 1024;
  */
 export class LmdbWriter {
   readonly #directory: string;
-  readonly #mark: Pick<UseMark, "onCommit"> | undefined;
+  readonly #mark: Pick<InUseMarkerFile, "onCommit"> | undefined;
   #full: unknown;
   /** Number of commits requested since the disk became full. */
   #asked = 0;
 
-  constructor(directory: string, mark?: Pick<UseMark, "onCommit">) {
+  constructor(directory: string, mark?: Pick<InUseMarkerFile, "onCommit">) {
     this.#mark = mark;
     this.#directory = directory;
   }
@@ -72,11 +72,11 @@ export async function commitLmdb(directory: string, begin: () => Promise<unknown
   } catch (error) {
     const reason = await reasonOf(error);
     const isFull = isDiskFull(reason) || (isShortWrite(reason) && (await isDiskFullAt(directory, PROBE_BYTES)));
-    throw isFull ? fullDisk(directory, reason) : reason;
+    throw isFull ? lmdbDiskFullError(directory, reason) : reason;
   }
 }
 
-export function fullDisk(directory: string, cause: unknown): OpError {
+export function lmdbDiskFullError(directory: string, cause: unknown): OpError {
   return new OpError("DL_ERR_DISK_FULL", `no room for LMDB in ${directory}`, { cause });
 }
 

@@ -1,18 +1,18 @@
 /** Resources that all LMDB files of one host share. */
 import type { RootDatabase } from "lmdb";
-import type { SharedByStores } from "../../shared/types/storage.js";
-import type { IdleChecks } from "./check-process.js";
+import type { SharedStoreResources } from "../../shared/types/storage.js";
+import type { IdleCheckProcesses } from "./check-process.js";
 import { LargeValueHistory, LargeValueLoader } from "./large-values.js";
 import { PageCache } from "./page-cache.js";
 
-export class HostResources {
-  readonly idleChecks: IdleChecks = new Map();
+export class SharedLmdbResources {
+  readonly idleChecks: IdleCheckProcesses = new Map();
   readonly pageCache = new PageCache();
   readonly #largeValues = new LargeValueLoader();
 
   /** Returns the host's resources. A file that is opened without a host gets resources of its own. */
-  static of(shared: SharedByStores = {}): HostResources {
-    const resources = shared.resources instanceof HostResources ? shared.resources : new HostResources();
+  static of(shared: SharedStoreResources = {}): SharedLmdbResources {
+    const resources = shared.resources instanceof SharedLmdbResources ? shared.resources : new SharedLmdbResources();
     shared.resources = resources;
     return resources;
   }

@@ -1,10 +1,10 @@
 /** Opening, verifying and committing to LMDB environments, also on a full disk. */
 export { commitLmdb, LmdbWriter } from "./commit.js";
-export { checkAsChild, type RecordChecker } from "./live-reader.js";
+export { type RecordChecker, runCheckChildProcess } from "./live-reader.js";
 export { isSystemFailure, openLmdb, POOLED_VALUES } from "./open.js";
 export { type CheckedLmdb, type OpenOptions, openCheckedLmdb, type RewriteQueue } from "./open-checked.js";
 export { lmdbOptions } from "./options.js";
 export { Prefetcher } from "./prefetch.js";
 export { withReadAhead } from "./read-ahead.js";
-export { isMostlyFree, type LmdbRewrite, pagesOf, usedBytesOf } from "./rewrite.js";
-export { walkLmdb } from "./walk.js";
+export { isMostlyFree, type LmdbRewrite, lmdbPageUsage, usedBytesOf } from "./rewrite.js";
+export { verifyLmdbInChildProcess } from "./walk.js";

@@ -5,7 +5,7 @@
  * Invariant: as in read-ahead.ts, this is only a hint, and gives up at anything unexpected.
  */
 import { closeSync, openSync, readSync } from "node:fs";
-import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
+import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, PAGE, readUint48At } from "./pages.js";
 
 const CHUNK_BYTES = 1024 * 1024;
 const META_BYTES = 256;
@@ -59,7 +59,7 @@ export class LargeValueLoader {
     if (first.readUInt32LE(META.magic) !== MAGIC) return undefined;
     const pageSize = first.readUInt32LE(META.pageSize);
     const meta = newerMeta(first, read(pageSize, META_BYTES, META_BYTES));
-    let page = numberAt(meta, META.root);
+    let page = readUint48At(meta, META.root);
     for (let depth = Math.min(meta.readUInt16LE(META.depth), DEPTH_MAX); depth > 1; depth--)
       page = findChild(read(page * pageSize, pageSize), key);
     const value = findLargeValue(read(page * pageSize, pageSize), key);

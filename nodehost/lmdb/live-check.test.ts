@@ -11,7 +11,7 @@ import { keyOf } from "../apps/kv-disk/pair-codec.js";
 import { PairTable } from "../apps/kv-disk/pair-table.js";
 import { openCheckedLmdb, openLmdb } from "./index.js";
 import { readRecords } from "./live-reader.js";
-import { WalkStep } from "./walk-steps.js";
+import { CheckProgressLine } from "./walk-steps.js";
 
 const NEVER = new AbortController().signal;
 const PAGE_BYTES = 4_096;
@@ -117,7 +117,10 @@ test("closing cancels a check, and a child that is killed from outside does not 
   const directory = await tempDir();
   const lmdb = await openCheckedLmdb(directory, async (opened) => opened);
   const check = (name: string, code: string): Promise<void> => {
-    writeFileSync(join(directory, name), `require("fs").writeSync(1, ${JSON.stringify(WalkStep.Begun)}); ${code}`);
+    writeFileSync(
+      join(directory, name),
+      `require("fs").writeSync(1, ${JSON.stringify(CheckProgressLine.Begun)}); ${code}`,
+    );
     return lmdb.check?.(pathToFileURL(join(directory, name)), NEVER) ?? assert.fail();
   };
   await assert.rejects(check("killed.cjs", "process.kill(process.pid, 'SIGKILL')"), { code: "DL_ERR_STORAGE_FAILED" });

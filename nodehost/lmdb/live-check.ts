@@ -9,14 +9,14 @@ import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../../shared/errors.js";
-import { CheckProcess, type IdleChecks } from "./check-process.js";
-import { type WalkResult, withoutPreloads } from "./walk.js";
+import { CheckProcess, type IdleCheckProcesses } from "./check-process.js";
+import { type LmdbCheckResult, runChildWithoutPreloadsFirst } from "./walk.js";
 
 export interface LiveCheck {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;
-  readonly idle: IdleChecks;
-  /** A module that calls `checkAsChild`. */
+  readonly idle: IdleCheckProcesses;
+  /** A module that calls `runCheckChildProcess`. */
   readonly program: URL;
   /**
    * If true, the child reads everything in one transaction, so that counts and checksums can be compared even under
@@ -34,8 +34,8 @@ export interface LiveCheck {
 export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   const file = join(check.directory, "data.mdb");
   const program = fileURLToPath(check.program);
-  const read = (): Promise<WalkResult> =>
-    withoutPreloads((env) => run(check, () => new CheckProcess(check.idle, program, env)));
+  const read = (): Promise<LmdbCheckResult> =>
+    runChildWithoutPreloadsFirst((env) => run(check, () => new CheckProcess(check.idle, program, env)));
   const reused = await run(check, () => CheckProcess.takeIdle(check.idle, program));
   const first = reused.verdict === "notBegun" ? await read() : reused;
   // A damaged replica is replaced, so confirm the verdict with a second child. Real damage is found again, whereas a
@@ -48,7 +48,7 @@ export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
-async function run(check: LiveCheck, child: () => CheckProcess | undefined): Promise<WalkResult> {
+async function run(check: LiveCheck, child: () => CheckProcess | undefined): Promise<LmdbCheckResult> {
   const { directory, isWhole = false, signal } = check;
   if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {

@@ -16,7 +16,7 @@ import { detailOf, errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSystemFailure } from "./open.js";
 import { lmdbOptions } from "./options.js";
-import { WalkStep } from "./walk-steps.js";
+import { CheckProgressLine } from "./walk-steps.js";
 
 /** Validates records in the format of one kind of store. Both methods throw if they find damage. */
 export interface RecordChecker {
@@ -45,13 +45,13 @@ export interface CheckRequest {
 }
 
 /** The main function of a child. It checks one environment per request, and exits after a check that does not pass. */
-export async function checkAsChild(createChecker: () => RecordChecker): Promise<never> {
+export async function runCheckChildProcess(createChecker: () => RecordChecker): Promise<never> {
   try {
     lowerPriority();
     for await (const line of createInterface({ input: process.stdin })) await check(JSON.parse(line), createChecker());
   } catch (error) {
     writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
-    writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
+    writeSync(STDOUT, isSystemFailure(error) ? CheckProgressLine.Hindered : CheckProgressLine.Damaged);
   }
   // Exit explicitly, because a preloaded module may have left timers or servers running.
   process.exit(0);
@@ -61,12 +61,12 @@ async function check({ directory, isWhole }: CheckRequest, checker: RecordChecke
   // lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK);
   accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
-  writeSync(STDOUT, WalkStep.Begun);
+  writeSync(STDOUT, CheckProgressLine.Begun);
   const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
   readRecords(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
   // The host may remove or replace the file as soon as it has the verdict.
   await db.close();
-  writeSync(STDOUT, WalkStep.Sound);
+  writeSync(STDOUT, CheckProgressLine.Sound);
 }
 
 function lowerPriority(): void {

@@ -11,13 +11,13 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
 import { isOpError } from "../../shared/errors.js";
-import type { SharedByStores } from "../../shared/types/storage.js";
-import { HostResources } from "./host-resources.js";
+import type { SharedStoreResources } from "../../shared/types/storage.js";
+import { SharedLmdbResources } from "./host-resources.js";
 import { checkLiveLmdb, type LiveCheck } from "./live-check.js";
-import { type Coding, openLmdb } from "./open.js";
-import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeCopy, rewriteLmdb } from "./rewrite.js";
-import { UseMark } from "./use-mark.js";
-import { walkLmdb } from "./walk.js";
+import { type LmdbEncoding, openLmdb } from "./open.js";
+import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeRewriteLeftovers, rewriteLmdb } from "./rewrite.js";
+import { InUseMarkerFile } from "./use-mark.js";
+import { verifyLmdbInChildProcess } from "./walk.js";
 
 /**
  * Announces that an on-disk store was opened. deploy/launcher/start-up.cjs subscribes to this channel, and then sets a
@@ -43,7 +43,7 @@ export interface CheckedLmdb {
   /** The path to pass to `withReadAhead`. This and the other optional members are absent on a simulated disk. */
   readonly mappedFile?: string;
   /** The marker that records on disk that the file is in use (use-mark.ts). Pass it to the file's `LmdbWriter`. */
-  readonly mark?: UseMark;
+  readonly mark?: InUseMarkerFile;
   /** Like `db.get`, but counts the read for `isCold`, and loads a large uncached value with one disk read. */
   get?(key: Buffer): Buffer | undefined;
   /** True while reads are likely to wait for the disk. */
@@ -63,9 +63,9 @@ export interface CheckedLmdb {
 export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
 
 export interface OpenOptions extends RewriteOptions {
-  readonly env?: (NonNullable<RewriteOptions["env"]> & { readonly shared?: SharedByStores }) | undefined;
+  readonly env?: (NonNullable<RewriteOptions["env"]> & { readonly shared?: SharedStoreResources }) | undefined;
   readonly inTurn?: RewriteQueue | undefined;
-  readonly coding?: Coding;
+  readonly coding?: LmdbEncoding;
   /**
    * Set it if the caller will run `check` soon whenever `isUnchecked` is true. By default, the file is checked before
    * it is opened after a crash.
@@ -75,7 +75,7 @@ export interface OpenOptions extends RewriteOptions {
 
 /**
  * Opens the LMDB in `directory`, and resolves to the result of `read`, which checks the content before anything is
- * written. Rejects with the error of `read`, or with an error of `walkLmdb`.
+ * written. Rejects with the error of `read`, or with an error of `verifyLmdbInChildProcess`.
  */
 export async function openCheckedLmdb<T>(
   directory: string,
@@ -84,12 +84,12 @@ export async function openCheckedLmdb<T>(
 ): Promise<T> {
   const { inTurn = (rewrite) => rewrite(), signal } = options;
   const file = join(directory, "data.mdb");
-  const mark = new UseMark(directory);
+  const mark = new InUseMarkerFile(directory);
   const isUnchecked = mark.found === "trusted" && options.checksLater === true;
   const isUnclean = mark.found !== "closed" && !isUnchecked;
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
-  await removeCopy(directory);
-  if (isUnclean && bytes > 0) await walkLmdb(directory);
+  await removeRewriteLeftovers(directory);
+  if (isUnclean && bytes > 0) await verifyLmdbInChildProcess(directory);
   // Create the in-use marker now, because even the first reads may crash this process, and the next start must know
   // that.
   if (bytes > 0) await mark.create();
@@ -100,7 +100,7 @@ export async function openCheckedLmdb<T>(
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
     : undefined;
   const db = rewrite === undefined ? found : await open();
-  const host = HostResources.of(options.env?.shared);
+  const host = SharedLmdbResources.of(options.env?.shared);
   const checks = new Checks({ db, directory, idle: host.idleChecks }, mark, isUnchecked);
   const close = async (): Promise<void> => {
     host.pageCache.remove(file);
@@ -141,12 +141,12 @@ type CheckTarget = Pick<LiveCheck, "db" | "directory" | "idle">;
 class Checks {
   /** True until a check has passed after a crash. */
   isDue: boolean;
-  readonly #mark: UseMark;
+  readonly #mark: InUseMarkerFile;
   readonly #target: CheckTarget;
   readonly #running = new Map<AbortController, Promise<void>>();
   #isClosed = false;
 
-  constructor(target: CheckTarget, mark: UseMark, isDue: boolean) {
+  constructor(target: CheckTarget, mark: InUseMarkerFile, isDue: boolean) {
     this.isDue = isDue;
     this.#mark = mark;
     this.#target = target;

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { type Key, open, type RootDatabase } from "lmdb";
 import { isDiskFull, systemCode } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
-import { fullDisk } from "./commit.js";
+import { lmdbDiskFullError } from "./commit.js";
 import { lmdbOptions } from "./options.js";
 
 /** Size of the lock file, which has space for 190 readers. LMDB accepts a file that is longer than it needs. */
@@ -44,7 +44,7 @@ export function isSystemFailure(error: unknown): boolean {
 }
 
 /** How lmdb turns keys and values into bytes, and back. Default: ordered keys, and a new buffer for each value. */
-export interface Coding {
+export interface LmdbEncoding {
   readonly keyEncoding?: "binary";
   /** `decode` receives a reused buffer, whose `length` is set to the length of the value. */
   readonly encoder?: { encode(value: Uint8Array): Uint8Array; decode(bytes: Buffer): unknown };
@@ -54,7 +54,7 @@ export interface Coding {
  * Copies small values into Node's buffer pool, which is much faster than allocating. A retained value keeps its whole
  * pool buffer in memory.
  */
-export const POOLED_VALUES: Coding = {
+export const POOLED_VALUES: LmdbEncoding = {
   encoder: {
     encode: (value) => value,
     decode({ buffer, byteOffset, length }) {
@@ -68,14 +68,14 @@ export const POOLED_VALUES: Coding = {
 /** Opens an LMDB environment. Rejects with DL_ERR_DISK_FULL, or with the original error. */
 export async function openLmdb<V, K extends Key>(
   directory: string,
-  options: Coding & { readonly noReadAhead?: boolean } = {},
+  options: LmdbEncoding & { readonly noReadAhead?: boolean } = {},
 ): Promise<RootDatabase<V, K>> {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     await allocateLock(join(directory, "lock.mdb"));
     return open<V, K>({ ...lmdbOptions(directory), ...options });
   } catch (error) {
-    throw isDiskFull(error) ? fullDisk(directory, error) : error;
+    throw isDiskFull(error) ? lmdbDiskFullError(directory, error) : error;
   }
 }
 

@@ -26,21 +26,21 @@ export interface Leaf {
 }
 
 export function newerMeta(first: Buffer, second: Buffer): Buffer {
-  return numberAt(first, META.transaction) > numberAt(second, META.transaction) ? first : second;
+  return readUint48At(first, META.transaction) > readUint48At(second, META.transaction) ? first : second;
 }
 
 export function childrenOf(page: Buffer): number[] {
-  return nodesOf(page, PAGE.isBranch).map((node) => numberAt(page, node));
+  return nodesOf(page, PAGE.isBranch).map((node) => readUint48At(page, node));
 }
 
-export function leafOf(page: Buffer): Leaf {
+export function parseLeafPage(page: Buffer): Leaf {
   const nodes = nodesOf(page, PAGE.isLeaf);
   return { records: nodes.length, values: nodes.flatMap((node) => largeValueAt(page, node) ?? []) };
 }
 
 /** Returns the number of the child page, in a branch page, whose key range contains `key`. */
 export function findChild(page: Buffer, key: Buffer): number {
-  return numberAt(page, findNode(page, PAGE.isBranch, key));
+  return readUint48At(page, findNode(page, PAGE.isBranch, key));
 }
 
 /** Finds the key's overflow pages. Returns undefined if the leaf does not have the key, or stores its value inline. */
@@ -70,7 +70,7 @@ function compareWithNode(key: Buffer, page: Buffer, node: number): number {
 
 function largeValueAt(page: Buffer, node: number): LargeValue | undefined {
   if ((page.readUInt16LE(node + NODE.flags) & NODE.hasOwnPages) === 0) return undefined;
-  return { first: numberAt(page, endOfKey(page, node)), bytes: page.readUInt32LE(node) };
+  return { first: readUint48At(page, endOfKey(page, node)), bytes: page.readUInt32LE(node) };
 }
 
 function endOfKey(page: Buffer, node: number): number {
@@ -85,6 +85,6 @@ function nodesOf(page: Buffer, kind: number): number[] {
   return nodes;
 }
 
-export function numberAt(page: Buffer, offset: number): number {
+export function readUint48At(page: Buffer, offset: number): number {
   return page.readUIntLE(offset, PAGE_NUMBER_BYTES);
 }

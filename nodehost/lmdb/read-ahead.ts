@@ -10,7 +10,17 @@
 
 import { type FileHandle, open } from "node:fs/promises";
 import { defined } from "../../shared/assert.js";
-import { childrenOf, DEPTH_MAX, type Leaf, leafOf, MAGIC, META, newerMeta, numberAt, PAGE } from "./pages.js";
+import {
+  childrenOf,
+  DEPTH_MAX,
+  type Leaf,
+  MAGIC,
+  META,
+  newerMeta,
+  PAGE,
+  parseLeafPage,
+  readUint48At,
+} from "./pages.js";
 
 /**
  * The amount of data that is read ahead at a time. A scan needs space for about three such windows in the page cache.
@@ -30,7 +40,7 @@ class ReadAhead {
 
   /** The scan must have a read transaction, or the file no writer, so that no page is reused meanwhile. */
   constructor(file: string) {
-    this.#windows = windowsOf(file, WINDOW_BYTES, this.#closed.signal);
+    this.#windows = readAheadWindows(file, WINDOW_BYTES, this.#closed.signal);
   }
 
   /**
@@ -92,7 +102,11 @@ export async function withReadAhead(
 /**
  * Reads the file's pages in key order, about `windowBytes` at a time. Yields the number of records in each such window.
  */
-export async function* windowsOf(file: string, windowBytes: number, signal: AbortSignal): AsyncGenerator<number> {
+export async function* readAheadWindows(
+  file: string,
+  windowBytes: number,
+  signal: AbortSignal,
+): AsyncGenerator<number> {
   const handle = await open(file, "r");
   try {
     const metaAt = async (position: number) => (await handle.read({ buffer: Buffer.alloc(256), position })).buffer;
@@ -100,12 +114,12 @@ export async function* windowsOf(file: string, windowBytes: number, signal: Abor
     const pageSize = first.readUInt32LE(META.pageSize);
     if (first.readUInt32LE(META.magic) !== MAGIC || pageSize < 512 || READ.bytes % pageSize !== 0) return;
     const meta = newerMeta(first, await metaAt(pageSize));
-    const [depth, leaves] = [meta.readUInt16LE(META.depth), numberAt(meta, META.leaves)];
+    const [depth, leaves] = [meta.readUInt16LE(META.depth), readUint48At(meta, META.leaves)];
     if (depth === 0 || depth > DEPTH_MAX || leaves === 0) return;
     const windowPages = Math.ceil(windowBytes / pageSize);
-    const windowLeaves = Math.ceil((windowPages * leaves) / (leaves + numberAt(meta, META.valuePages)));
+    const windowLeaves = Math.ceil((windowPages * leaves) / (leaves + readUint48At(meta, META.valuePages)));
     const tree = new Tree({ handle, signal, pageSize, windowPages, windowLeaves });
-    yield* tree.below([numberAt(meta, META.root)], depth);
+    yield* tree.below([readUint48At(meta, META.root)], depth);
   } finally {
     await handle.close();
   }
@@ -137,7 +151,7 @@ class Tree {
     for (let at = 0; at < pages.length; at += step) {
       const some = pages.slice(at, at + step);
       if (depth > 1) yield* this.below((await this.#parse(some, childrenOf)).flat(), depth - 1);
-      else yield* this.#readValues(await this.#parse(some, leafOf));
+      else yield* this.#readValues(await this.#parse(some, parseLeafPage));
     }
   }
 

@@ -56,7 +56,7 @@ interface Stats {
 }
 
 /** The bytes of all pages, and of those that hold records. */
-export function pagesOf(db: Db): { readonly bytes: number; readonly usedBytes: number } {
+export function lmdbPageUsage(db: Db): { readonly bytes: number; readonly usedBytes: number } {
   const { pageSize, lastPageNumber, treeBranchPageCount, treeLeafPageCount, overflowPages } = db.getStats() as Stats;
   const used = treeBranchPageCount + treeLeafPageCount + overflowPages;
   return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
@@ -75,9 +75,9 @@ export function isMostlyFree(db: Db, fileBytes?: number): boolean {
   return pages.usedBytes < bytes / 2 && bytes - pages.usedBytes >= GAIN_BYTES_MIN;
 }
 
-function tryPagesOf(db: Db): ReturnType<typeof pagesOf> | undefined {
+function tryPagesOf(db: Db): ReturnType<typeof lmdbPageUsage> | undefined {
   try {
-    return pagesOf(db);
+    return lmdbPageUsage(db);
   } catch {
     // The file is damaged, which its next read reports.
     return undefined;
@@ -85,7 +85,7 @@ function tryPagesOf(db: Db): ReturnType<typeof pagesOf> | undefined {
 }
 
 /** Removes what an interrupted rewrite has left. */
-export function removeCopy(directory: string): Promise<void> {
+export function removeRewriteLeftovers(directory: string): Promise<void> {
   return rm(join(directory, COPY), { recursive: true, force: true });
 }
 
@@ -100,7 +100,7 @@ export async function rewriteLmdb(
   options: RewriteOptions,
 ): Promise<LmdbRewrite> {
   const { signal, env } = options;
-  const sizes = { fileBytes, usedBytes: pagesOf(db).usedBytes };
+  const sizes = { fileBytes, usedBytes: lmdbPageUsage(db).usedBytes };
   try {
     try {
       await copyRecords(db, directory, sizes, options).finally(() => db.close());
@@ -117,7 +117,7 @@ export async function rewriteLmdb(
     env?.logger.info(sizes, "the file of a shard was mostly free, and is rewritten");
     return sizes;
   } finally {
-    await removeCopy(directory);
+    await removeRewriteLeftovers(directory);
   }
 }
 

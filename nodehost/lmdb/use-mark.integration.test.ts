@@ -10,7 +10,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { keyOf } from "../apps/kv-disk/pair-codec.js";
 import { PairTable } from "../apps/kv-disk/pair-table.js";
 import { openLmdb } from "./open.js";
-import { UseMark } from "./use-mark.js";
+import { InUseMarkerFile } from "./use-mark.js";
 
 const NEVER = new AbortController().signal;
 const LATER = { checksLater: true };
@@ -39,7 +39,7 @@ async function opened(t: TestContext, directory: string): Promise<PairTable> {
 test("a second crash makes the file suspect if it happens before the check has passed, or during the first commit", async (t) => {
   const directory = await crashed();
   const table = await opened(t, directory);
-  const state = () => [table.isUnchecked, new UseMark(directory).found];
+  const state = () => [table.isUnchecked, new InUseMarkerFile(directory).found];
   assert.deepEqual(state(), [true, "suspect"]);
   await table.check(NEVER);
   assert.deepEqual(state(), [false, "trusted"]);
@@ -55,7 +55,7 @@ test("a check stays due after a commit and after a clean stop", async (t) => {
   const directory = await crashed();
   const table = await PairTable.open(directory, LATER);
   await commit(table, "key");
-  assert.equal(new UseMark(directory).found, "suspect");
+  assert.equal(new InUseMarkerFile(directory).found, "suspect");
   await table.close();
   assert.ok((await opened(t, directory)).isUnchecked);
 });

@@ -13,7 +13,7 @@ import { statSync, truncateSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
 
-export class UseMark {
+export class InUseMarkerFile {
   /** The state in which the previous process left the file. */
   readonly found: "closed" | "suspect" | "trusted";
   readonly #directory: string;

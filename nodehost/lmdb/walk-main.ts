@@ -10,7 +10,7 @@ import { errorText, isDiskFull } from "../../shared/errors.js";
 import { commitLmdb } from "./commit.js";
 import { isSystemFailure, openLmdb } from "./open.js";
 import { lmdbOptions } from "./options.js";
-import { WalkStep } from "./walk-steps.js";
+import { CheckProgressLine } from "./walk-steps.js";
 
 type Db = RootDatabase<Uint8Array | number, Buffer>;
 
@@ -83,7 +83,7 @@ async function walk(directory: string, mode: string): Promise<void> {
   const mayWrite = mode !== "read";
   // lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK | (mayWrite ? constants.W_OK : 0));
-  writeSync(STDOUT, WalkStep.Begun);
+  writeSync(STDOUT, CheckProgressLine.Begun);
   const db: Db = mayWrite
     ? await openLmdb(directory, CODING)
     : open({ ...lmdbOptions(directory), ...CODING, readOnly: true });
@@ -95,10 +95,10 @@ async function walk(directory: string, mode: string): Promise<void> {
 
 try {
   await walk(process.argv[2] ?? "", process.argv[3] ?? "read");
-  writeSync(STDOUT, WalkStep.Sound);
+  writeSync(STDOUT, CheckProgressLine.Sound);
 } catch (error) {
   writeSync(STDERR, `${errorText(error)}\n`);
-  writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
+  writeSync(STDOUT, isSystemFailure(error) ? CheckProgressLine.Hindered : CheckProgressLine.Damaged);
 }
 // Exit explicitly, because a preloaded module may have left timers or servers running.
 process.exit(0);

@@ -2,7 +2,7 @@
  * The lines with which walk-main.ts reports its progress to walk.ts. Exit codes would be ambiguous, because Node or a
  * preloaded module could also set them.
  */
-export const WalkStep = {
+export const CheckProgressLine = {
   /** The child is about to open the environment. A crash after this line is attributed to damaged pages. */
   Begun: "drumline walk: begun\n",
   Sound: "drumline walk: sound\n",

@@ -9,8 +9,8 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { openCheckedLmdb, openLmdb, walkLmdb } from "./index.js";
-import { WalkStep } from "./walk-steps.js";
+import { openCheckedLmdb, openLmdb, verifyLmdbInChildProcess } from "./index.js";
+import { CheckProgressLine } from "./walk-steps.js";
 
 const PAGE_BYTES = 4096;
 
@@ -72,9 +72,9 @@ for (const hasTmp of [true, false]) {
   test(`damaged free pages are found ${hasTmp ? "with" : "without"} a directory for temporary files`, async (t) => {
     const directory = await environment();
     if (!hasTmp) setVariable(t, "TMPDIR", join(directory, "nothing"));
-    await walkLmdb(directory);
+    await verifyLmdbInChildProcess(directory);
     await damageFreePages(directory);
-    await assert.rejects(walkLmdb(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
+    await assert.rejects(verifyLmdbInChildProcess(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
     assert.deepEqual((await readdir(directory)).sort(), ["data.mdb", "lock.mdb"]);
   });
 }
@@ -83,7 +83,8 @@ test("damaged free pages are found in a file that is too large to copy, and a he
   const directory = await environment();
   const file = join(directory, "data.mdb");
   const before = await readFile(file);
-  const walkLarge = () => truncate(file, LIMITS.lmdbCopyBytesMax + PAGE_BYTES).then(() => walkLmdb(directory));
+  const walkLarge = () =>
+    truncate(file, LIMITS.lmdbCopyBytesMax + PAGE_BYTES).then(() => verifyLmdbInChildProcess(directory));
   await walkLarge();
   await truncate(file, before.length);
   assert.ok(before.equals(await readFile(file)));
@@ -94,19 +95,19 @@ test("damaged free pages are found in a file that is too large to copy, and a he
 test("the child does not run the preloads of the application", async (t) => {
   const directory = await environment();
   await preload(t, "process.abort();");
-  await walkLmdb(directory);
+  await verifyLmdbInChildProcess(directory);
 });
 
 test("a child that cannot start without the preloads gets them, and exits despite their timers", async (t) => {
   const directory = await environment();
   await preload(t, "setInterval(() => {}, 1000); console.log('an agent');");
   await replaceNode(t, '[ -n "$NODE_OPTIONS" ] && exec "$node" "$@"');
-  await walkLmdb(directory);
+  await verifyLmdbInChildProcess(directory);
   await damageFreePages(directory);
-  await assert.rejects(walkLmdb(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
+  await assert.rejects(verifyLmdbInChildProcess(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
 });
 
-const BEGIN = `printf '${WalkStep.Begun}'`;
+const BEGIN = `printf '${CheckProgressLine.Begun}'`;
 const NO_FINDINGS = {
   "fails before it begins": "exit 1",
   "crashes before it begins": "kill -SEGV $$",
@@ -118,14 +119,17 @@ for (const [what, script] of Object.entries(NO_FINDINGS)) {
   test(`a child that ${what} does not count as damage`, async (t) => {
     const directory = await environment();
     await replaceNode(t, script);
-    await assert.rejects(walkLmdb(directory), { code: "DL_ERR_STORAGE_FAILED", message: /could not be checked/ });
+    await assert.rejects(verifyLmdbInChildProcess(directory), {
+      code: "DL_ERR_STORAGE_FAILED",
+      message: /could not be checked/,
+    });
   });
 }
 
 test("the original is read if the copy cannot be used", async (t) => {
   const directory = await environment();
-  await replaceNode(t, `[ "$3" = read ] && exec "$node" "$@"; ${BEGIN}; printf '${WalkStep.Hindered}'`);
-  await walkLmdb(directory);
+  await replaceNode(t, `[ "$3" = read ] && exec "$node" "$@"; ${BEGIN}; printf '${CheckProgressLine.Hindered}'`);
+  await verifyLmdbInChildProcess(directory);
 });
 
 test("an environment is marked before its first read, so that a crash in it is followed by a check", async () => {

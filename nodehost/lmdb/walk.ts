@@ -16,7 +16,7 @@ import { fileURLToPath } from "node:url";
 import { errorText, OpError } from "../../shared/errors.js";
 import { diskSpace } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
-import { WalkStep } from "./walk-steps.js";
+import { CheckProgressLine } from "./walk-steps.js";
 
 const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
 const FILE = "data.mdb";
@@ -29,7 +29,7 @@ const LEFT_BYTES = 16 * 1024 * 1024;
  */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
-export interface WalkResult {
+export interface LmdbCheckResult {
   /**
    * `notBegun`: the child exited before it opened the environment. `unfinished`: something other than damage stopped
    * it.
@@ -43,12 +43,12 @@ export interface WalkResult {
  * Tests the LMDB in `directory` for damaged pages, in a child process. Rejects with DL_ERR_LOGDB_CORRUPT for damage,
  * and with DL_ERR_STORAGE_FAILED if the check could not finish.
  */
-export async function walkLmdb(directory: string): Promise<void> {
+export async function verifyLmdbInChildProcess(directory: string): Promise<void> {
   const file = join(directory, FILE);
   const { size } = await stat(file);
   const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory, size);
   const timeoutMs = Math.ceil(LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs);
-  let walked: WalkResult;
+  let walked: LmdbCheckResult;
   try {
     walked = await walk(copy === undefined ? [directory, "abort"] : [copy, "write"], timeoutMs);
   } finally {
@@ -71,14 +71,16 @@ export async function walkLmdb(directory: string): Promise<void> {
  * second process, for example by listening on a port. If the child cannot start that way, it is retried with
  * NODE_OPTIONS, because a preloaded module may be needed to resolve packages.
  */
-export async function withoutPreloads(runChild: (env: NodeJS.ProcessEnv) => Promise<WalkResult>): Promise<WalkResult> {
+export async function runChildWithoutPreloadsFirst(
+  runChild: (env: NodeJS.ProcessEnv) => Promise<LmdbCheckResult>,
+): Promise<LmdbCheckResult> {
   const { NODE_OPTIONS, ...env } = process.env;
   const walked = await runChild(env);
   return walked.verdict === "notBegun" && NODE_OPTIONS ? await runChild(process.env) : walked;
 }
 
-function walk(args: readonly string[], timeoutMs: number): Promise<WalkResult> {
-  return withoutPreloads((env) => run(args, env, timeoutMs));
+function walk(args: readonly string[], timeoutMs: number): Promise<LmdbCheckResult> {
+  return runChildWithoutPreloadsFirst((env) => run(args, env, timeoutMs));
 }
 
 /** Copies the environment to a temporary directory, and returns that. Returns undefined if there is no space. */
@@ -104,12 +106,12 @@ async function copiedTo(place: string, directory: string, size: number): Promise
   }
 }
 
-function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<WalkResult> {
-  return new Promise<WalkResult>((resolve) => {
+function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<LmdbCheckResult> {
+  return new Promise<LmdbCheckResult>((resolve) => {
     execFile(process.execPath, [PROGRAM, ...args], { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
       const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstError(stderr));
       resolve({
-        verdict: verdictOf(stdout, error),
+        verdict: verdictOfChildExit(stdout, error),
         ended: error?.killed === true ? `a timeout after ${timeout} ms` : cause,
       });
     });
@@ -122,14 +124,14 @@ interface Ending {
   readonly code?: unknown;
 }
 
-export function verdictOf(stdout: string, error: Ending | null): WalkResult["verdict"] {
-  if (stdout.includes(WalkStep.Sound)) return "sound";
-  if (stdout.includes(WalkStep.Damaged)) return "damaged";
-  if (!stdout.includes(WalkStep.Begun)) return "notBegun";
+export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCheckResult["verdict"] {
+  if (stdout.includes(CheckProgressLine.Sound)) return "sound";
+  if (stdout.includes(CheckProgressLine.Damaged)) return "damaged";
+  if (!stdout.includes(CheckProgressLine.Begun)) return "notBegun";
   // Windows has no signals: there a crash gives an exit code with the highest bit set.
   const hasCrashed =
     CRASHES.includes(error?.signal ?? "") || (typeof error?.code === "number" && error.code >= 2 ** 31);
-  return hasCrashed && !stdout.includes(WalkStep.Hindered) ? "damaged" : "unfinished";
+  return hasCrashed && !stdout.includes(CheckProgressLine.Hindered) ? "damaged" : "unfinished";
 }
 
 export function firstError(text: string): string {

@@ -10,7 +10,7 @@ import { existsSync } from "node:fs";
 import { open, type RootDatabase } from "lmdb";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { isSystemFailure, LmdbWriter, lmdbOptions, openLmdb, walkLmdb } from "../lmdb/index.js";
+import { isSystemFailure, LmdbWriter, lmdbOptions, openLmdb, verifyLmdbInChildProcess } from "../lmdb/index.js";
 import type { CheckpointChange, CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 
 const CRC_BYTES = 4;
@@ -18,17 +18,17 @@ const CRC_BYTES = 4;
 const SUM_KEY = "!sum";
 const SUM_BYTES = 8;
 
-export interface LmdbCheckpointHow {
+export interface LmdbCheckpointOptions {
   /** Opens only an existing store, and refuses commits. */
   readonly readOnly?: boolean;
   /** Verifies the files first. Without that, a damaged store may crash this process. Default true. */
   readonly walk?: boolean;
 }
 
-export function lmdbCheckpointFactory(crc32: Crc32, how: LmdbCheckpointHow = {}): CheckpointStoreFactory {
+export function lmdbCheckpointFactory(crc32: Crc32, how: LmdbCheckpointOptions = {}): CheckpointStoreFactory {
   return async (directory) => {
     const file = `${directory}/data.mdb`;
-    if (how.walk !== false && existsSync(file)) await walkLmdb(directory);
+    if (how.walk !== false && existsSync(file)) await verifyLmdbInChildProcess(directory);
     try {
       const db =
         how.readOnly === true

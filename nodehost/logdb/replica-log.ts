@@ -6,7 +6,7 @@
  * Invariants: ranges are sorted, disjoint and within [first, last]. In a running host they cover [first, last]
  * completely. During recovery there may be holes from missing segments, which `hole` finds at the end.
  */
-import { appended } from "../../shared/lazy-list.js";
+import { copyAndAppend } from "../../shared/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 
 /** Entries [first, last] of one stored block, all of the same term. ReplicaLog narrows these bounds in place. */
@@ -68,8 +68,8 @@ export class ReplicaLog<R extends LogRange> {
   /** Adds the next block, after removing all entries from its first index on. */
   append(range: R): void {
     if (range.first <= this.#last) this.truncate(range.first);
-    // `appended` reserves no spare slots, which saves memory: idle replicas often have only two blocks.
-    if (this.#ranges.length < 2) this.#ranges = appended(this.#ranges, range);
+    // `copyAndAppend` reserves no spare slots, which saves memory: idle replicas often have only two blocks.
+    if (this.#ranges.length < 2) this.#ranges = copyAndAppend(this.#ranges, range);
     else this.#ranges.push(range);
     this.#last = range.last;
   }

@@ -6,28 +6,28 @@ import type { ReplicaKey } from "./port.js";
  * proposals, so that terms, votes and entries in flight still fit. "none": the host also refuses entries from leaders
  * on other hosts.
  */
-export type LogRoom = "ample" | "short" | "none";
+export type LogSpaceState = "ample" | "short" | "none";
 
-export interface HasRoom {
+export interface ReportsLogSpace {
   /**
    * Returns how much the log can still accept. It must be cheap, because it is called for every proposal. A log without
    * this method never runs out of space.
    */
-  room?(): LogRoom;
+  room?(): LogSpaceState;
 }
 
 /** A replica, with the bytes that its entries occupy in the log. */
-export interface LogHolder extends ReplicaKey {
+export interface ReplicaLogUsage extends ReplicaKey {
   readonly liveBytes: number;
 }
 
-export interface LogUse {
+export interface LogDiskUsage {
   /** Number of segments in use. */
   readonly segments: number;
   readonly bytes: number;
   /** The part of `bytes` that cannot be freed until replicas compact their logs. */
   readonly neededBytes: number;
-  holders(): Iterable<LogHolder>;
+  holders(): Iterable<ReplicaLogUsage>;
 }
 
 export interface CanShrink {
@@ -40,6 +40,6 @@ export interface CanShrink {
   shrink?(segmentBytes: number): Promise<void>;
 }
 
-export interface HasUse {
-  use?(): LogUse;
+export interface ReportsDiskUsage {
+  use?(): LogDiskUsage;
 }

@@ -3,7 +3,8 @@
  * replica is a bug of the caller: the whole append is refused with DL_ERR_INVALID_ARGUMENT, or with
  * DL_ERR_REPLICA_REMOVED or DL_ERR_LOGDB_CORRUPT for a removed or damaged replica.
  *
- * A replica may occur several times in one append, so `Plan` tracks the effect of the updates checked so far.
+ * A replica may occur several times in one append, so `ProjectedLogState` tracks the effect of the updates checked so
+ * far.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -12,7 +13,7 @@ import type { Index, Term } from "../../shared/types/ids.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
 
 /** State of a replica's log after the updates checked so far. */
-export interface Plan {
+export interface ProjectedLogState {
   exists: boolean;
   removed: boolean;
   damage: string | undefined;
@@ -29,7 +30,7 @@ export interface TermLookup {
  * Validates one update against the replica's state in `plan`, and throws an OpError if they do not fit. Otherwise
  * applies the update to `plan` and returns the term at `compactTo`, which replay needs (0 if nothing is compacted).
  */
-export function checkUpdate(plan: Plan, update: LogUpdate, log: TermLookup | undefined): Term {
+export function checkUpdate(plan: ProjectedLogState, update: LogUpdate, log: TermLookup | undefined): Term {
   if (plan.removed) throw new OpError("DL_ERR_REPLICA_REMOVED", nameOf(update));
   if (update.remove === true) return checkRemove(plan, update);
   if (plan.damage !== undefined) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${nameOf(update)}: ${plan.damage}`);
@@ -40,7 +41,7 @@ export function checkUpdate(plan: Plan, update: LogUpdate, log: TermLookup | und
   return update.compactTo === undefined ? 0 : checkCompact(plan, update, log);
 }
 
-function checkRemove(plan: Plan, update: LogUpdate): Term {
+function checkRemove(plan: ProjectedLogState, update: LogUpdate): Term {
   const alone =
     update.bootstrap === undefined &&
     update.snapshot === undefined &&
@@ -53,7 +54,7 @@ function checkRemove(plan: Plan, update: LogUpdate): Term {
   return 0;
 }
 
-function checkSnapshot(plan: Plan, update: LogUpdate, log: TermLookup | undefined): void {
+function checkSnapshot(plan: ProjectedLogState, update: LogUpdate, log: TermLookup | undefined): void {
   if (update.snapshot === undefined) return;
   const { meta, reset } = update.snapshot;
   if (meta.shardId !== update.shardId) throw refuse(update, `gets a snapshot of shard ${meta.shardId}`);
@@ -71,7 +72,7 @@ function checkSnapshot(plan: Plan, update: LogUpdate, log: TermLookup | undefine
   }
 }
 
-function checkBlocks(plan: Plan, update: LogUpdate, blocks: readonly EntryBlock[]): void {
+function checkBlocks(plan: ProjectedLogState, update: LogUpdate, blocks: readonly EntryBlock[]): void {
   if (update.hardState === undefined) throw refuse(update, "appends entries without a hard state");
   const begin = (blocks[0] as EntryBlock).first;
   if (begin < plan.first || begin > plan.last + 1) {
@@ -85,7 +86,7 @@ function checkBlocks(plan: Plan, update: LogUpdate, blocks: readonly EntryBlock[
   plan.last = next - 1;
 }
 
-function checkCompact(plan: Plan, update: LogUpdate, log: TermLookup | undefined): Term {
+function checkCompact(plan: ProjectedLogState, update: LogUpdate, log: TermLookup | undefined): Term {
   const to = update.compactTo;
   if (to === undefined || to < plan.first) return 0;
   if (to > plan.last) throw refuse(update, `compacts to ${to}, its log ends at ${plan.last}`);

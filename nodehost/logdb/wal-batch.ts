@@ -4,7 +4,7 @@
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
-import { checkUpdate, type Plan } from "./update-check.js";
+import { checkUpdate, type ProjectedLogState } from "./update-check.js";
 import { type FrameBuilder, frameLayout } from "./wal-format.js";
 import {
   type CheckpointRow,
@@ -23,7 +23,7 @@ export interface Append {
   /** True if it adds entries; false if it only frees space or changes small state. */
   readonly hasBlocks: boolean;
   /** Writes all records and returns where the blocks are, in order. The replicas' logs do not change yet. */
-  write(frame: FrameBuilder, place: FramePlace): WalRange[];
+  write(frame: FrameBuilder, place: FramePosition): WalRange[];
   /** Call it when the frame is durable. Returns the removed replicas. */
   apply(ranges: readonly WalRange[]): readonly ReplicaKey[];
 }
@@ -61,10 +61,10 @@ export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, 
 }
 
 /**
- * Returns the replica's `Plan`, the scratch state against which its updates are validated. The object is reset once per
- * append and reused, which saves an allocation for each update.
+ * Returns the replica's `ProjectedLogState`, the scratch state against which its updates are validated. The object is
+ * reset once per append and reused, which saves an allocation for each update.
  */
-function planOf(replica: WalReplica, replicas: Replicas, serial: number): Plan {
+function planOf(replica: WalReplica, replicas: Replicas, serial: number): ProjectedLogState {
   const { plan } = replica;
   if (replica.planSerial === serial) return plan;
   replica.planSerial = serial;
@@ -77,7 +77,7 @@ function planOf(replica: WalReplica, replicas: Replicas, serial: number): Plan {
   return plan;
 }
 
-export interface FramePlace {
+export interface FramePosition {
   readonly sequence: number;
   readonly segment: Segment;
   /** Offset of the frame in the segment. */
@@ -108,7 +108,7 @@ class Batch implements Append {
     return this.#parts.encoded.length;
   }
 
-  write(frame: FrameBuilder, place: FramePlace): WalRange[] {
+  write(frame: FrameBuilder, place: FramePosition): WalRange[] {
     return writeParts(frame, this.#parts, place);
   }
 
@@ -117,7 +117,7 @@ class Batch implements Append {
   }
 }
 
-function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: FramePlace): WalRange[] {
+function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: FramePosition): WalRange[] {
   const { sequence, segment, offset } = place;
   const ranges: WalRange[] = [];
   const placed = ({ first, last, term, bytes }: EntryBlock, at: number): void => {

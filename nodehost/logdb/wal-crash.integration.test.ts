@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Machine } from "../../test/kit/logdb/log-machine.js";
 import { volume } from "../../test/kit/volume.js";
-import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, Workload } from "../testkit/logdb/support.js";
+import { BOOTSTRAP, generator, hardStateOf, LogModel, logText, makeBlock, Workload } from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
@@ -50,8 +50,8 @@ function quietShard(): LogUpdate[] {
   const truncated = makeBlock(9, 5, 2, { count: 3 });
   const key = { shardId: 9, replicaId: 1 };
   return [
-    { ...key, bootstrap: BOOTSTRAP, blocks, hardState: hard(1, 2) },
-    { ...key, blocks: [truncated.clip(5, 6)], hardState: hard(2, 2) },
+    { ...key, bootstrap: BOOTSTRAP, blocks, hardState: hardStateOf(1, 2) },
+    { ...key, blocks: [truncated.clip(5, 6)], hardState: hardStateOf(2, 2) },
   ];
 }
 

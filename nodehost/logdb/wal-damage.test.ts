@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, C, damages, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { hard, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { hardStateOf, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import { FrameKind, frameLayout, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { segmentFileName } from "./wal-segments.js";
 
@@ -144,7 +144,7 @@ test("P48: an unreadable frame of unknown replicas: those with a later record ar
 test("a missing record is detected by the chain, even if its frame left no trace and no entry is missing", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
-  const lost = await db.append([{ ...B, hardState: hard(5, 1, 3) }]);
+  const lost = await db.append([{ ...B, hardState: hardStateOf(5, 1, 3) }]);
   await db.append([entry(B, 3)]);
   await db.append([entry(A, 3), entry(C, 3)]);
   host.kill();
@@ -161,7 +161,7 @@ test("damage in an old segment does not affect a replica that has only later dat
   for (let i = 3; i <= 7; i++) await db.append([entry(A, i, 8000)]);
   assert.equal(host.used().length >= 2, true);
   const meta = makeSnapshot(B.shardId, 2, 1);
-  await db.append([{ ...B, hardState: hard(1, 2), snapshot: { meta, reset: false }, compactTo: 2 }]);
+  await db.append([{ ...B, hardState: hardStateOf(1, 2), snapshot: { meta, reset: false }, compactTo: 2 }]);
   await db.append([entry(B, 3)]);
   host.kill();
   await host.damage(last - 1, ["body"]);
@@ -286,7 +286,7 @@ test("a log of another format version is refused", async () => {
 test("a replica with a commit index above its log is damaged", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
-  await db.append([{ ...A, hardState: hard(1, 3) }]);
+  await db.append([{ ...A, hardState: hardStateOf(1, 3) }]);
   await db.close();
   host.kill();
   assert.deepEqual(damages(await host.open()), ["1"]);

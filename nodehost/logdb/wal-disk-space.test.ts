@@ -7,16 +7,16 @@ import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
 import { A, B, C, create, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { hard, logText, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { hardStateOf, logText, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
-import { stepBytes } from "./wal-segments.js";
+import { zeroFillStepBytes } from "./wal-segments.js";
 
 const MIB = 1024 * 1024;
 
 function compacted(key: ReplicaKey, index: number) {
   const snapshot = { meta: makeSnapshot(key.shardId, index, 1), reset: false };
-  return { ...key, hardState: hard(1, index), snapshot, compactTo: index };
+  return { ...key, hardState: hardStateOf(1, index), snapshot, compactTo: index };
 }
 
 async function settled(): Promise<void> {
@@ -48,7 +48,7 @@ test("a disk without space for a regular segment gets a shorter one, with a rese
     [MIB, MIB],
   );
   while (db.room?.() === "short") await db.append([entry(A, ++index, 30_000)]);
-  for (let term = 2; term < 10; term++) await db.append([{ ...A, hardState: hard(term, index) }]);
+  for (let term = 2; term < 10; term++) await db.append([{ ...A, hardState: hardStateOf(term, index) }]);
   assert.equal(db.state(A)?.hardState.term, 9);
   host.disk.capacityBytes = Number.POSITIVE_INFINITY;
   host.clock.advance(1_001);
@@ -149,12 +149,12 @@ test("disk space without live data is returned on request, and the log continues
 
 test("zeros are written twice as fast as the log fills its segment, in steps of 1 MiB while that suffices", () => {
   const MiB = 2 ** 20;
-  assert.equal(stepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 0 }), MiB);
-  assert.equal(stepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: MiB / 8 }), MiB);
-  assert.equal(stepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 2 * MiB }), 8 * MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 0 }), MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: MiB / 8 }), MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 2 * MiB }), 8 * MiB);
   // The log is already waiting for the segment.
-  assert.equal(stepBytes({ zerosLeft: 10 * MiB, roomLeft: 0, filled: 4 * MiB }), 20 * MiB);
-  assert.equal(stepBytes({ zerosLeft: 200 * MiB, roomLeft: 0, filled: 0 }), 32 * MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 10 * MiB, roomLeft: 0, filled: 4 * MiB }), 20 * MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 200 * MiB, roomLeft: 0, filled: 0 }), 32 * MiB);
 });
 
 for (const [what, before] of [

@@ -8,7 +8,7 @@ import { FatalStorageError } from "../../shared/errors.js";
 import { readWhole } from "../../shared/files/port.js";
 import { A, B, C, create, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { generator, hard, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { generator, hardStateOf, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
 
 test("P45: a write error stops the log permanently; acknowledged entries are found again", async () => {
   const host = new Host();
@@ -125,7 +125,7 @@ test("a full disk refuses appends before anything is written, and the log resume
   const room = [A, B, C].map((key) => {
     const to = db.state(key)?.last ?? 0;
     const meta = makeSnapshot(key.shardId, to, 1);
-    return { ...key, hardState: hard(1, to), snapshot: { meta, reset: false }, compactTo: to };
+    return { ...key, hardState: hardStateOf(1, to), snapshot: { meta, reset: false }, compactTo: to };
   });
   await db.append(room);
   host.clock.advance(1001);
@@ -166,7 +166,7 @@ test("segments are reused under a new generation, and old bytes are never parsed
       removed = true;
     }
     const meta = makeSnapshot(A.shardId, i - 2, 1);
-    await db.append([{ ...A, hardState: hard(1, i - 2), snapshot: { meta, reset: false }, compactTo: i - 2 }]);
+    await db.append([{ ...A, hardState: hardStateOf(1, i - 2), snapshot: { meta, reset: false }, compactTo: i - 2 }]);
     for (let k = 0; k < 3; k++) await settle();
     generations = Math.max(generations, ...host.used().map(({ generation }) => generation));
     if (i % 7 === 0) {
@@ -206,7 +206,7 @@ test("pinning names the replicas that hold the oldest segment", async () => {
   for (let i = 3; i <= 12; i++) await db.append([entry(A, i, 8000)]);
   assert.deepEqual(db.pinning(), [A, B, C]);
   const meta = makeSnapshot(A.shardId, 11, 1);
-  await db.append([{ ...A, hardState: hard(1, 11), snapshot: { meta, reset: false }, compactTo: 11 }]);
+  await db.append([{ ...A, hardState: hardStateOf(1, 11), snapshot: { meta, reset: false }, compactTo: 11 }]);
   assert.deepEqual(db.pinning(), [B, C]);
   assert.ok(db.metrics().durableWrites > db.metrics().appends);
 });
@@ -214,7 +214,7 @@ test("pinning names the replicas that hold the oldest segment", async () => {
 test("a frame larger than a segment gets a segment of its own size", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
-  await db.append([{ ...A, blocks: [makeBlock(1, 3, 1, { count: 20, bytes: 10_000 })], hardState: hard(1, 2) }]);
+  await db.append([{ ...A, blocks: [makeBlock(1, 3, 1, { count: 20, bytes: 10_000 })], hardState: hardStateOf(1, 2) }]);
   await db.append([entry(B, 3)]);
   const text = await logText(db);
   host.kill();

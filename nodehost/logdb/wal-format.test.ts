@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { BOOTSTRAP, hard, makeBlock, makeSnapshot } from "../testkit/logdb/support.js";
+import { BOOTSTRAP, hardStateOf, makeBlock, makeSnapshot } from "../testkit/logdb/support.js";
 import { FrameBuilder, FrameKind, FrameParser, segmentSeed, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { decodeBootstrap, decodeSnapshot, decodeUpdate, encodeUpdate, writeUpdate } from "./wal-record.js";
 
@@ -13,7 +13,7 @@ const SEGMENT = { id: 3, generation: 2, seed: segmentSeed(crc32, "set-1", 3, 2) 
 function goldenFrame(): Uint8Array {
   const block = makeBlock(7, 21, 4, { count: 2 });
   const key = { shardId: 7, replicaId: 9 };
-  const update = { ...key, blocks: [block.clip(22, 22)], hardState: hard(4, 20, 9), compactTo: 11 };
+  const update = { ...key, blocks: [block.clip(22, 22)], hardState: hardStateOf(4, 20, 9), compactTo: 11 };
   const encoded = encodeUpdate(update, 3);
   const frame = new FrameBuilder(crc32);
   frame.begin(1, encoded.bytes);
@@ -71,7 +71,7 @@ test("a frame parses at its own position, and its record is unchanged", () => {
   assert.ok(toc?.[0] !== undefined && bodyAt !== undefined);
   assert.deepEqual([toc[0].shardId, toc[0].replicaId, toc[0].previousSequence], [7, 9, 255]);
   const update = decodeUpdate(bytes, bodyAt + toc[0].offset, toc[0].length);
-  assert.deepEqual(update.hardState, hard(4, 20, 9));
+  assert.deepEqual(update.hardState, hardStateOf(4, 20, 9));
   assert.deepEqual([update.compactTo, update.compactTerm, update.remove], [11, 3, false]);
   const [stored] = update.blocks;
   assert.deepEqual([stored?.first, stored?.last, stored?.term], [22, 22, 4]);

@@ -67,16 +67,16 @@ export interface FrameLayout {
 
 export function frameLayout(recordCount: number, bodyBytes: number): FrameLayout {
   const bodyOffset = FRAME_HEADER_BYTES + recordCount * TOC_ENTRY_BYTES;
-  const trailerOffset = roundUp(bodyOffset + bodyBytes);
-  return { bodyOffset, trailerOffset, totalBytes: trailerOffset + roundUp(bodyOffset) };
+  const trailerOffset = roundUpToWalBlock(bodyOffset + bodyBytes);
+  return { bodyOffset, trailerOffset, totalBytes: trailerOffset + roundUpToWalBlock(bodyOffset) };
 }
 
-export function roundUp(bytes: number): number {
+export function roundUpToWalBlock(bytes: number): number {
   return Math.ceil(bytes / WAL_BLOCK_BYTES) * WAL_BLOCK_BYTES;
 }
 
 /** Header fields that are known only when the frame is finished. */
-export interface FramePlace {
+export interface FrameFinishFields {
   readonly kind: FrameKind;
   readonly sequence: number;
   readonly startBlock: number;
@@ -144,7 +144,7 @@ export class FrameBuilder {
     this.at += value.length;
   }
 
-  finish(place: FramePlace): Buffer {
+  finish(place: FrameFinishFields): Buffer {
     const { bytes } = this;
     const { bodyOffset, trailerOffset, totalBytes } = this.#layout;
     const bodyEnd = this.at;

@@ -8,10 +8,17 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { CheckpointStoreFactory } from "./checkpoint-store.js";
 import type { RecoveredReplica, ReplicaKey } from "./port.js";
-import { type GoodFrame, Merge } from "./wal-merge.js";
+import { type GoodFrame, WalReplay } from "./wal-merge.js";
 import { RemovedSet } from "./wal-replica.js";
-import { FLOOR_ROW, FORMAT_ROW, INCOMPLETE_ROW, readFormatRow, readNumberRow, removedKey } from "./wal-rows.js";
-import { Scan } from "./wal-scan.js";
+import {
+  FORMAT_ROW,
+  INCOMPLETE_ROW,
+  MIN_DURABLE_SEQUENCE_ROW,
+  parseRemovedReplicaRowKey,
+  readFormatRow,
+  readNumberRow,
+} from "./wal-rows.js";
+import { WalScanner } from "./wal-scan.js";
 import { decodeSegmentList, describeSegment, SEGMENTS_ROW, segmentFileName } from "./wal-segments.js";
 
 export interface InspectOptions {
@@ -61,7 +68,7 @@ interface Counted {
   lastSequence: number | undefined;
 }
 
-class CountingMerge extends Merge {
+class CountingMerge extends WalReplay {
   readonly counts = new Map<number, Counted>();
 
   override frame(frame: GoodFrame): void {
@@ -107,9 +114,9 @@ async function inspectRows(options: InspectOptions, rows: ReadonlyMap<string, Ui
   const listRow = rows.get(SEGMENTS_ROW);
   const list = listRow === undefined ? { used: [], spares: [] } : decodeSegmentList(listRow);
   const removed = new RemovedSet();
-  for (const key of [...rows.keys()].map(removedKey)) if (key !== undefined) removed.add(key);
+  for (const key of [...rows.keys()].map(parseRemovedReplicaRowKey)) if (key !== undefined) removed.add(key);
   const merge = new CountingMerge(removed);
-  const scan = new Scan(merge, options.crc32);
+  const scan = new WalScanner(merge, options.crc32);
   const segments: { readonly segment: ReturnType<typeof describeSegment>; readonly foundBytes: number | undefined }[] =
     [];
   for (const record of list.used) {
@@ -120,7 +127,7 @@ async function inspectRows(options: InspectOptions, rows: ReadonlyMap<string, Ui
     else scan.segment(segment, bytes.subarray(0, segment.length));
     segments.push({ segment, foundBytes: bytes?.length });
   }
-  const floor = rows.get(FLOOR_ROW);
+  const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW);
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
   const incomplete = rows.get(INCOMPLETE_ROW);

@@ -13,13 +13,13 @@ import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";
-import type { CanShrink, LogRoom, LogUse } from "./types.js";
+import type { CanShrink, LogDiskUsage, LogSpaceState } from "./types.js";
 import { nameOf } from "./update-check.js";
 import { type Append, prepareBatch, type Replicas } from "./wal-batch.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
 import { Relocator, reclaimableBytes } from "./wal-relocate.js";
 import type { WalRange } from "./wal-replica.js";
-import { FLOOR_ROW, numberRow, removedRow } from "./wal-rows.js";
+import { encodeNumberRow, MIN_DURABLE_SEQUENCE_ROW, removedReplicaRowKey } from "./wal-rows.js";
 import { WalWriter, type WriterStart } from "./wal-writer.js";
 
 export interface WalMetrics extends LogDbMetrics {
@@ -28,8 +28,8 @@ export interface WalMetrics extends LogDbMetrics {
 }
 
 export interface WalLogDb extends LogDb, Required<CanShrink> {
-  room(): LogRoom;
-  use(): LogUse;
+  room(): LogSpaceState;
+  use(): LogDiskUsage;
   metrics(): WalMetrics;
 }
 
@@ -169,11 +169,11 @@ export class WalLog implements WalLogDb {
     };
   }
 
-  room(): LogRoom {
+  room(): LogSpaceState {
     return this.#writer.room;
   }
 
-  use(): LogUse {
+  use(): LogDiskUsage {
     const { used } = this.#start.segments;
     let segments = 0;
     let bytes = 0;
@@ -383,10 +383,10 @@ export class WalLog implements WalLogDb {
    * durable sequence. These rows must be durable before old frames are released.
    */
   #takeRows(): { key: string; value: Uint8Array }[] {
-    const value = numberRow(this.#writer.sequence);
-    const rows = this.#removedRows.map((key) => ({ key: removedRow(key), value }));
+    const value = encodeNumberRow(this.#writer.sequence);
+    const rows = this.#removedRows.map((key) => ({ key: removedReplicaRowKey(key), value }));
     this.#removedRows = [];
-    return [...rows, { key: FLOOR_ROW, value }];
+    return [...rows, { key: MIN_DURABLE_SEQUENCE_ROW, value }];
   }
 
   #idle(): void {

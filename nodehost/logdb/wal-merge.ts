@@ -44,7 +44,7 @@ interface Doubt {
   unproven: string | undefined;
 }
 
-export class Merge {
+export class WalReplay {
   readonly table = new ReplicaTable();
   /** Removed replicas, from the checkpoint store and from the frames. */
   readonly removed: RemovedSet;

@@ -15,19 +15,19 @@ import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 import { FrameKind, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { WalLog, type WalLogDb, type WalStart } from "./wal-logdb.js";
-import { Merge } from "./wal-merge.js";
+import { WalReplay } from "./wal-merge.js";
 import { RemovedSet, type Segment } from "./wal-replica.js";
 import {
-  FLOOR_ROW,
+  encodeFormatRow,
+  encodeNumberRow,
   FORMAT_ROW,
-  formatRow,
   INCOMPLETE_ROW,
-  numberRow,
+  MIN_DURABLE_SEQUENCE_ROW,
+  parseRemovedReplicaRowKey,
   readFormatRow,
   readNumberRow,
-  removedKey,
 } from "./wal-rows.js";
-import { Scan, type ScanResult } from "./wal-scan.js";
+import { type ScanResult, WalScanner } from "./wal-scan.js";
 import {
   decodeSegmentList,
   isSegmentFileName,
@@ -36,7 +36,7 @@ import {
   SegmentSet,
   type SegmentSizes,
 } from "./wal-segments.js";
-import { Watch } from "./wal-watch.js";
+import { IoDeadlineWatchdog } from "./wal-watch.js";
 
 const MIB = 1024 * 1024;
 const PROGRESS_MS = 1_000;
@@ -69,8 +69,8 @@ interface Opening {
   readonly options: WalLogDbOptions;
   readonly store: CheckpointStore;
   readonly segments: SegmentSet;
-  readonly watch: Watch;
-  readonly merge: Merge;
+  readonly watch: IoDeadlineWatchdog;
+  readonly merge: WalReplay;
 }
 
 /** The resources to release if opening fails. */
@@ -91,7 +91,7 @@ export async function openWalLogDb(options: WalLogDbOptions): Promise<WalLogDb> 
     resources.fail = reject;
   });
   overdue.catch(() => undefined);
-  const watch = new Watch(options.env, options.writeDeadlineMs ?? LIMITS.walWriteDeadlineMs, (what) => {
+  const watch = new IoDeadlineWatchdog(options.env, options.writeDeadlineMs ?? LIMITS.walWriteDeadlineMs, (what) => {
     resources.log?.overdue(what);
     resources.fail(new FatalStorageError(`${what} did not settle in time`, { stuck: true }));
   });
@@ -106,7 +106,11 @@ export async function openWalLogDb(options: WalLogDbOptions): Promise<WalLogDb> 
   }
 }
 
-async function openWatched(options: WalLogDbOptions, watch: Watch, resources: OpenResources): Promise<WalLogDb> {
+async function openWatched(
+  options: WalLogDbOptions,
+  watch: IoDeadlineWatchdog,
+  resources: OpenResources,
+): Promise<WalLogDb> {
   const { files, walDir, dataDir, dataSetId } = options;
   const directory = `${dataDir}/checkpoint`;
   await watch.during("making the directories", files.makeDirectory(walDir));
@@ -119,7 +123,7 @@ async function openWatched(options: WalLogDbOptions, watch: Watch, resources: Op
   const segments = new SegmentSet({ files, walDir, dataSetId, crc32, store, watch, sizes });
   resources.segments = segments;
   const rows = await store.load();
-  const opening: Opening = { options, store, segments, watch, merge: new Merge(removedOf(rows)) };
+  const opening: Opening = { options, store, segments, watch, merge: new WalReplay(removedOf(rows)) };
   await checkDirectories(opening, rows);
   resources.log = await recover(opening, rows);
   return resources.log;
@@ -150,7 +154,7 @@ async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint
         `${what}: it is damaged, or one of the two is of another data directory`,
       );
     }
-    const claim = { key: FORMAT_ROW, value: formatRow(dataSetId) };
+    const claim = { key: FORMAT_ROW, value: encodeFormatRow(dataSetId) };
     await opening.watch.during("the first commit", opening.store.commit([claim]));
     return;
   }
@@ -167,7 +171,7 @@ async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint
 async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>): Promise<WalLog> {
   const { options, segments, merge } = opening;
   await segments.openListed(listOf(rows));
-  const scan = new Scan(merge, options.env.crc32);
+  const scan = new WalScanner(merge, options.env.crc32);
   const progress = new Progress(options.env, segments.used.length);
   for (const segment of segments.used) {
     progress.begins();
@@ -178,7 +182,7 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
     const bytes = new Uint8Array(segment.length);
     scan.segment(segment, bytes.subarray(0, await segment.handle.read(bytes, 0)));
   }
-  const floor = rows.get(FLOOR_ROW);
+  const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW);
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
   await syncRecoveredLog(opening, found);
@@ -191,7 +195,7 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   const log = new WalLog(startOf(opening, found, incomplete));
   if (found.corrupt || found.current === undefined) await log.begin();
   if (found.corrupt || floor === undefined) {
-    await segments.commit([{ key: FLOOR_ROW, value: numberRow(log.durableSequence()) }]);
+    await segments.commit([{ key: MIN_DURABLE_SEQUENCE_ROW, value: encodeNumberRow(log.durableSequence()) }]);
   }
   log.opened();
   return log;
@@ -290,7 +294,7 @@ function listOf(rows: ReadonlyMap<string, Uint8Array>): SegmentList {
 function removedOf(rows: ReadonlyMap<string, Uint8Array>): RemovedSet {
   const removed = new RemovedSet();
   for (const row of rows.keys()) {
-    const key = removedKey(row);
+    const key = parseRemovedReplicaRowKey(row);
     if (key !== undefined) removed.add(key);
   }
   return removed;

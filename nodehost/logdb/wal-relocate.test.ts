@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, create, entry, Host } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { hard, LogModel, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { hardStateOf, LogModel, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
@@ -29,7 +29,7 @@ async function quietAndBusy(db: WalLogDb, rounds: number, model?: LogModel): Pro
 function compacted(key: ReplicaKey, index: number) {
   return {
     ...key,
-    hardState: hard(1, index),
+    hardState: hardStateOf(1, index),
     snapshot: { meta: makeSnapshot(key.shardId, index, 1), reset: false },
     compactTo: index,
   };
@@ -72,7 +72,7 @@ test("a rate-limited relocation progresses over time, and stops when the log clo
   const early = db.metrics().relocatedBytes;
   for (let i = 0; i < 400; i++) {
     host.clock.advance(50);
-    await db.append([{ ...B, hardState: hard(1, 60) }]);
+    await db.append([{ ...B, hardState: hardStateOf(1, 60) }]);
   }
   const late = db.metrics().relocatedBytes;
   assert.ok(late > early, `${early} and then ${late} bytes`);
@@ -112,7 +112,8 @@ test("entries that are truncated or compacted before their record is written are
     // Not awaited one by one, so that relocations are queued between these appends.
     const jobs = [[entry(B, index, 8000)]];
     if (index % 5 === 0) jobs.push([compacted(B, index)]);
-    if (index === 40) jobs.push([{ ...A, blocks: [makeBlock(A.shardId, 12, 2, { count: 2 })], hardState: hard(2, 3) }]);
+    if (index === 40)
+      jobs.push([{ ...A, blocks: [makeBlock(A.shardId, 12, 2, { count: 2 })], hardState: hardStateOf(2, 3) }]);
     if (index === 41) jobs.push([compacted(A, 4)]);
     for (const updates of jobs) model.apply(updates);
     await Promise.all(jobs.map((updates) => db.append(updates)));
@@ -244,7 +245,7 @@ test("a log full of live blocks is moved no more than new writes need", async ()
   const rest = async (): Promise<number> => {
     for (let i = 0; i < 5; i++) {
       host.clock.advance(10_000);
-      await db.append([{ ...B, hardState: hard(1, 0) }]);
+      await db.append([{ ...B, hardState: hardStateOf(1, 0) }]);
       for (let turn = 0; turn < 200; turn++) await settle();
     }
     return db.metrics().relocatedBytes;

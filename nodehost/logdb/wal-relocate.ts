@@ -21,7 +21,7 @@ import { openBlock } from "../../shared/raft/block.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 import { nameOf } from "./update-check.js";
-import type { Append, FramePlace } from "./wal-batch.js";
+import type { Append, FramePosition } from "./wal-batch.js";
 import type { FrameBuilder } from "./wal-format.js";
 import { type RecordBlock, relocatedBytes, writeRelocated } from "./wal-record.js";
 import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.js";
@@ -327,7 +327,7 @@ class Relocation implements Append {
     return this.#parts.length;
   }
 
-  write(frame: FrameBuilder, { sequence, segment, offset }: FramePlace): WalRange[] {
+  write(frame: FrameBuilder, { sequence, segment, offset }: FramePosition): WalRange[] {
     const ranges: WalRange[] = [];
     for (const { replica, blocks } of this.#parts) {
       frame.record(replica, replica.lastSequence, relocatedBytes(blocks));

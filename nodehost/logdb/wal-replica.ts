@@ -11,7 +11,7 @@ import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import type { BootstrapRecord, FenceReason, RecoveredReplica, ReplicaKey } from "./port.js";
 import { type LogRange, ReplicaLog } from "./replica-log.js";
-import type { Plan } from "./update-check.js";
+import type { ProjectedLogState } from "./update-check.js";
 import type { SegmentIdentity } from "./wal-format.js";
 import { type CheckpointRow, decodeBootstrap } from "./wal-record.js";
 
@@ -67,7 +67,7 @@ export class WalReplica implements ReplicaKey {
   damage: string | undefined;
   fence: FenceReason | undefined;
   /** Scratch state for preparing one append (see update-check.ts); `planSerial` identifies that append. */
-  readonly plan: Plan = { exists: false, removed: false, damage: undefined, first: 1, last: 0 };
+  readonly plan: ProjectedLogState = { exists: false, removed: false, damage: undefined, first: 1, last: 0 };
   planSerial = 0;
 
   constructor(key: ReplicaKey) {

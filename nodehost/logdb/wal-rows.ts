@@ -9,22 +9,22 @@ export const FORMAT_ROW = "format";
  * Key of the row that stores the log's floor: a sequence that was durable when the row was written. If the log ends
  * below that sequence, its tail is lost.
  */
-export const FLOOR_ROW = "floor";
+export const MIN_DURABLE_SEQUENCE_ROW = "floor";
 export const INCOMPLETE_ROW = "incomplete";
 const REMOVED_PREFIX = "removed/";
 
-export function removedRow(key: ReplicaKey): string {
+export function removedReplicaRowKey(key: ReplicaKey): string {
   return `${REMOVED_PREFIX}${key.shardId}/${key.replicaId}`;
 }
 
 /** Parses the key of a row that marks a removed replica. Returns undefined if the row is of another kind. */
-export function removedKey(row: string): ReplicaKey | undefined {
+export function parseRemovedReplicaRowKey(row: string): ReplicaKey | undefined {
   if (!row.startsWith(REMOVED_PREFIX)) return undefined;
   const [shard, replica] = row.slice(REMOVED_PREFIX.length).split("/");
   return { shardId: Number(shard), replicaId: Number(replica) };
 }
 
-export function numberRow(value: number): Uint8Array {
+export function encodeNumberRow(value: number): Uint8Array {
   return new ByteWriter(8).u64(value).finish();
 }
 
@@ -39,7 +39,7 @@ export function readNumberRow(bytes: Uint8Array): number {
 /** Version of the log in the format row; frame headers have a version of their own. */
 const LOG_FORMAT_VERSION = 2;
 
-export function formatRow(dataSetId: DataSetId): Uint8Array {
+export function encodeFormatRow(dataSetId: DataSetId): Uint8Array {
   return new ByteWriter(64).u32(LOG_FORMAT_VERSION).text(dataSetId).finish();
 }
 

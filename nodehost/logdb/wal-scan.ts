@@ -17,7 +17,7 @@ import {
   type TocEntry,
   WAL_BLOCK_BYTES,
 } from "./wal-format.js";
-import type { Merge } from "./wal-merge.js";
+import type { WalReplay } from "./wal-merge.js";
 import type { Segment } from "./wal-replica.js";
 
 /** Where to continue writing, and what must be repaired first. */
@@ -58,8 +58,8 @@ interface Gap {
   remains: { readonly segment: Segment; readonly at: number }[];
 }
 
-export class Scan {
-  readonly #merge: Merge;
+export class WalScanner {
+  readonly #merge: WalReplay;
   readonly #crc32: Crc32;
   #last = 0;
   #started = false;
@@ -69,7 +69,7 @@ export class Scan {
   #lastFrame: LastFrame | undefined;
   #corrupt = false;
 
-  constructor(merge: Merge, crc32: Crc32) {
+  constructor(merge: WalReplay, crc32: Crc32) {
     this.#merge = merge;
     this.#crc32 = crc32;
   }

@@ -13,9 +13,9 @@ import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointChange, CheckpointStore } from "./checkpoint-store.js";
-import { FRAME_HEADER_BYTES, roundUp, segmentSeed, startsWithFrame } from "./wal-format.js";
+import { FRAME_HEADER_BYTES, roundUpToWalBlock, segmentSeed, startsWithFrame } from "./wal-format.js";
 import type { Segment } from "./wal-replica.js";
-import type { Watch } from "./wal-watch.js";
+import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
  * Size of each write that fills a segment with zeros. The kernel caches a file in units as large as the writes that
@@ -80,7 +80,7 @@ export interface SegmentOptions {
   readonly dataSetId: DataSetId;
   readonly crc32: Crc32;
   readonly store: CheckpointStore;
-  readonly watch: Watch;
+  readonly watch: IoDeadlineWatchdog;
   readonly sizes: SegmentSizes;
 }
 
@@ -198,7 +198,7 @@ export class SegmentSet {
     const { firstBytes, maxBytes } = this.#options.sizes;
     const newest = this.#used.at(-1);
     const regular = newest === undefined ? firstBytes : Math.max(firstBytes, Math.min(maxBytes, newest.length * 2));
-    return roundUp(Math.max(Math.min(regular, Math.max(maxBytes, firstBytes), this.lengthMax), minBytes));
+    return roundUpToWalBlock(Math.max(Math.min(regular, Math.max(maxBytes, firstBytes), this.lengthMax), minBytes));
   }
 
   async #prepare(length: number, minBytes: number, roomLeft: () => number): Promise<Segment> {
@@ -232,13 +232,13 @@ export class SegmentSet {
    */
   async #createWhatFits(record: SegmentRecord, minBytes: number, roomLeft: () => number): Promise<SegmentRecord> {
     const { files, walDir, sizes, watch } = this.#options;
-    const least = roundUp(Math.max(minBytes, Math.min(LEAST_BYTES, sizes.firstBytes)));
+    const least = roundUpToWalBlock(Math.max(minBytes, Math.min(LEAST_BYTES, sizes.firstBytes)));
     const freeBytes = await watch
       .during("looking at the disk", files.freeBytes(walDir))
       .catch(() => Number.POSITIVE_INFINITY);
     let { length } = record;
     // Leave some space for the checkpoint store, which must list the segment.
-    while (length > least && length + length / 8 > freeBytes) length = Math.max(least, roundUp(length / 2));
+    while (length > least && length + length / 8 > freeBytes) length = Math.max(least, roundUpToWalBlock(length / 2));
     try {
       return await this.#create({ ...record, length }, roomLeft);
     } catch (error) {
@@ -366,7 +366,7 @@ interface ZeroFill {
   readonly length: number;
   /** Bytes of the current segment that are still free. */
   readonly roomLeft: () => number;
-  readonly watch: Watch;
+  readonly watch: IoDeadlineWatchdog;
 }
 
 /**
@@ -386,7 +386,7 @@ async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promis
     const syncMs = await watch.time("syncing a segment", handle.sync());
     const safeBytes = ZERO_PIECE_BYTES * Math.floor(watch.safeBytes(to - from, writeMs + syncMs) / ZERO_PIECE_BYTES);
     const left = roomLeft();
-    step = stepBytes({ zerosLeft: length - to, roomLeft: left, filled: room - left });
+    step = zeroFillStepBytes({ zerosLeft: length - to, roomLeft: left, filled: room - left });
     step = Math.min(step, Math.max(ZERO_STEP_BYTES_MIN, safeBytes));
     room = left;
     from = to;
@@ -396,7 +396,7 @@ async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promis
 /**
  * Returns how many zeros to write in the next step. `filled` is the bytes that the log wrote during the previous step.
  */
-export function stepBytes(now: {
+export function zeroFillStepBytes(now: {
   readonly zerosLeft: number;
   readonly roomLeft: number;
   readonly filled: number;

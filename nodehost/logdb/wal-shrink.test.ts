@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, create, entry, Host } from "../../test/kit/logdb/log-host.js";
-import { hard, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { hardStateOf, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import type { WalLogDb } from "./wal-logdb.js";
 import { segmentFileName } from "./wal-segments.js";
 
@@ -34,7 +34,7 @@ test("a log whose entries are compacted shrinks to one short segment, and stays 
   await db.shrink(SHORT_BYTES);
   await assertWhole(db, LAST);
   const snapshot = { meta: makeSnapshot(A.shardId, LAST, 1), reset: false };
-  await db.append([{ ...A, hardState: hard(1, LAST), snapshot, compactTo: LAST }]);
+  await db.append([{ ...A, hardState: hardStateOf(1, LAST), snapshot, compactTo: LAST }]);
   await db.shrink(SHORT_BYTES);
   assert.equal((await host.disk.list("/wal")).length, 1);
   for (let index = LAST + 1; index <= LAST + 20; index++) await db.append([entry(A, index, 8_000)]);
@@ -79,7 +79,7 @@ test("shrinking keeps the last checkpoint while an append begins the next segmen
     for (let index = 1; index <= 4; index++) await db.append([entry(A, index, 200_000)]);
     for (let i = 0; i < 50; i++) await settle();
     const snapshot = { meta: makeSnapshot(A.shardId, 4, 1), reset: false };
-    await db.append([{ ...A, hardState: hard(1, 4), snapshot, compactTo: 4 }]);
+    await db.append([{ ...A, hardState: hardStateOf(1, 4), snapshot, compactTo: 4 }]);
     const next = `/wal/${segmentFileName(host.used()[1]?.id ?? 0)}`;
     let hasBegunNext = false;
     host.disk.fault = ({ kind, path }) => {
@@ -96,6 +96,6 @@ test("shrinking keeps the last checkpoint while an append begins the next segmen
     host.disk.crash(() => 0);
     host.kill();
     const state = (await host.open(LONG)).state(A);
-    assert.deepEqual([state?.hardState, state?.damage], [hard(1, 4), undefined], `after ${turns} turns`);
+    assert.deepEqual([state?.hardState, state?.damage], [hardStateOf(1, 4), undefined], `after ${turns} turns`);
   }
 });

@@ -4,14 +4,14 @@ import { test } from "node:test";
 import { A, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
 import { settle } from "../testkit/logdb/support.js";
-import { Watch } from "./wal-watch.js";
+import { IoDeadlineWatchdog } from "./wal-watch.js";
 
 const DEADLINE_MS = 10_000;
 
 function watched() {
   const clock = new ManualClock();
   const overdue: string[] = [];
-  return { clock, overdue, watch: new Watch(clock.env, DEADLINE_MS, (what) => overdue.push(what)) };
+  return { clock, overdue, watch: new IoDeadlineWatchdog(clock.env, DEADLINE_MS, (what) => overdue.push(what)) };
 }
 
 test("a process that stalled for longer than the deadline does not fail its writes", () => {
@@ -65,7 +65,9 @@ test("rounding never arms a timer of 0 ms, and a hanging write times out", () =>
         return timers.after(delayMs, call);
       };
       const overdue: string[] = [];
-      const watch = new Watch({ ...clock.env, timers: { ...timers, after } }, deadlineMs, (what) => overdue.push(what));
+      const watch = new IoDeadlineWatchdog({ ...clock.env, timers: { ...timers, after } }, deadlineMs, (what) =>
+        overdue.push(what),
+      );
       for (let i = 0; i < earlier; i++) {
         watch.end(watch.begin("an earlier write"));
         clock.advance(1_000);

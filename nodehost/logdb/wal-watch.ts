@@ -15,7 +15,7 @@ const CHECKS_PER_DEADLINE = 10;
 const DEADLINE_SHARE = 1 / 4;
 const GROWTH_MAX = 8;
 
-export class Watch {
+export class IoDeadlineWatchdog {
   readonly #env: Env;
   readonly #deadlineMs: number;
   readonly #overdue: (what: string) => void;

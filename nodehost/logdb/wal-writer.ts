@@ -7,12 +7,12 @@
 import type { Env, Histogram } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { LogDbMetrics } from "./port.js";
-import type { LogRoom } from "./types.js";
+import type { LogSpaceState } from "./types.js";
 import { type Append, measureCheckpoint, writeCheckpoint } from "./wal-batch.js";
-import { FrameBuilder, FrameKind, frameLayout, roundUp, WAL_BLOCK_BYTES } from "./wal-format.js";
+import { FrameBuilder, FrameKind, frameLayout, roundUpToWalBlock, WAL_BLOCK_BYTES } from "./wal-format.js";
 import type { ReplicaTable, Segment, WalRange } from "./wal-replica.js";
 import type { SegmentSet } from "./wal-segments.js";
-import type { Watch } from "./wal-watch.js";
+import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /** Space that appends with entries leave free in each segment, so that appends that only free space still fit. */
 const RESERVE_BYTES_MAX = 256 * 1024;
@@ -35,7 +35,7 @@ const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 export interface WriterStart {
   readonly env: Env;
   readonly segments: SegmentSet;
-  readonly watch: Watch;
+  readonly watch: IoDeadlineWatchdog;
   readonly lastSequence: number;
   /** Where to continue; undefined if the first frame needs a new segment. */
   readonly place: { readonly segment: Segment; readonly offset: number; readonly sealed: boolean } | undefined;
@@ -46,7 +46,7 @@ export interface WriterStart {
 export class WalWriter {
   readonly #env: Env;
   readonly #segments: SegmentSet;
-  readonly #watch: Watch;
+  readonly #watch: IoDeadlineWatchdog;
   readonly #table: ReplicaTable;
   readonly #frame: FrameBuilder;
   readonly #writeMs: Histogram;
@@ -102,8 +102,8 @@ export class WalWriter {
     return this.#lastWriteMs;
   }
 
-  /** How much the log can still accept while the disk is full; see LogRoom. */
-  get room(): LogRoom {
+  /** How much the log can still accept while the disk is full; see LogSpaceState. */
+  get room(): LogSpaceState {
     if (!this.#noNext || this.#segment === undefined) return "ample";
     const { length } = this.#segment;
     const keptBytes = Math.min(KEPT_BYTES_MAX, length * KEPT_PART);
@@ -262,7 +262,7 @@ export class WalWriter {
       const ticket = this.#watch.begin("a write of the log");
       await segment.handle?.write(piece, this.#offset + from);
       const safeBytes = this.#watch.safeBytes(piece.length, this.#watch.end(ticket));
-      this.#pieceBytes = roundUp(Math.max(PIECE_BYTES_MIN, safeBytes));
+      this.#pieceBytes = roundUpToWalBlock(Math.max(PIECE_BYTES_MIN, safeBytes));
       from += piece.length;
     }
     // The write exceeded its deadline: the callers have been told that it failed, and that must stay true.

@@ -4,9 +4,9 @@
  */
 import { OptionCheck } from "../../shared/access/option-check.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { Names } from "../../shared/input/option-names.js";
+import type { OptionNames } from "../../shared/input/option-names.js";
 import { LIMITS } from "../../shared/limits.js";
-import { countOf } from "../../shared/objects/collection.js";
+import { checkWholeNumber } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
 import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/types/storage.js";
@@ -28,12 +28,12 @@ export interface ObjectAppOptions {
   readonly giveWay?: () => Promise<void>;
 }
 
-const OPTIONS: Names<ObjectAppOptions> = { storage: true, cacheBytes: true, giveWay: true };
+const OPTIONS: OptionNames<ObjectAppOptions> = { storage: true, cacheBytes: true, giveWay: true };
 
 /** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
 export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
   new OptionCheck("objectApp").names(options, OPTIONS);
-  return appOf(name, definitionsByName(name, definitions), options);
+  return createObjectApp(name, definitionsByName(name, definitions), options);
 }
 
 /** Returns the definitions by type name. Throws DL_ERR_APP_INVALID if two of them have the same name. */
@@ -50,19 +50,19 @@ export function definitionsByName(
  * Creates the app for a map of object definitions. All replicas share that map, so a caller that changes it must then
  * call `redefine` on the host's `ObjectCalls`.
  */
-export function appOf(
+export function createObjectApp(
   name: string,
   definitions: ReadonlyMap<string, ObjectDefinition>,
   { storage, cacheBytes = LIMITS.objectCacheBytes }: ObjectAppOptions = {},
 ): App {
-  const bytes = countOf(cacheBytes, "cacheBytes");
+  const bytes = checkWholeNumber(cacheBytes, "cacheBytes");
   let load = loadMachineCode;
-  let loading: Promise<MachineCode.Machines> | undefined;
+  let loading: Promise<MachineCode.StateMachineFactories> | undefined;
   const takeCode = (code: typeof MachineCode): void => {
     load = async () => code;
   };
-  const machines = (): Promise<MachineCode.Machines> => {
-    loading ??= load().then(({ machinesOf }) => machinesOf(definitions, bytes));
+  const machines = (): Promise<MachineCode.StateMachineFactories> => {
+    loading ??= load().then(({ createStateMachineFactories }) => createStateMachineFactories(definitions, bytes));
     return loading;
   };
   const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) =>
@@ -79,7 +79,7 @@ export function appOf(
  * Injects the module `machines.ts`, which creates the state machines, into an object app. A host calls this before it
  * starts the app, because a bundled app could not import that module by itself.
  */
-export function lendMachineCode(app: App | undefined, code: typeof MachineCode): void {
+export function injectStateMachineModule(app: App | undefined, code: typeof MachineCode): void {
   Object(app)[TAKE_CODE]?.(code);
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { exportShard } from "../../shared/client/objects/transfer.js";
-import { findIn } from "../../shared/objects/find.js";
+import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
 import { ObjectHosts, SHARDS } from "../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
@@ -101,7 +101,7 @@ test("a shard agrees with the model through releases and rollbacks, and so does 
     const subject: Subject = {
       call: (key, name, ...args) => shards.call(key, name, args),
       find: (index, options) =>
-        all(findIn([(request) => shards.operate(1, "find", request)], { type: "box", index }, options)),
+        all(findAcrossShards([(request) => shards.operate(1, "find", request)], { type: "box", index }, options)),
       keys: async () => shards.machine().keys("box", undefined, 100),
     };
     let rankStart: string | undefined;

@@ -5,14 +5,14 @@ import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
 import type { Env, MetricFamily, Timers } from "../../shared/env/env.js";
 import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracker.js";
-import { createFallbackLogger, isUnread } from "../../shared/env/fallback-logger.js";
+import { createFallbackLogger, isDefaultLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalid, mismatch } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
-import { countOf } from "../../shared/objects/collection.js";
-import { operateWith } from "../../shared/objects/operations.js";
+import { checkWholeNumber } from "../../shared/objects/collection.js";
+import { createOperationCaller } from "../../shared/objects/operations.js";
 import type {
   CallBatch,
   ObjectAnswer,
@@ -27,9 +27,9 @@ import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
-import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
+import { type OperationHostDeps, runOnHost } from "./admin/shard-operations.js";
 import { createSplitHooks } from "./admin/split-orders.js";
-import { type MethodNames, Rollout, UnknownMethod } from "./calls/rollout.js";
+import { type MethodNames, RolloutDetector, UnknownMethod } from "./calls/rollout.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -96,7 +96,7 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
 
 /** Returns `env`, with a fallback logger in place of its logger if nobody reads that logger's output. */
 function withReadLogger(env: Env): Env {
-  return isUnread(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
+  return isDefaultLogger(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }
 
 function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | undefined {
@@ -116,8 +116,8 @@ class HostObjects implements ObjectCalls {
   readonly #replicas = new Map<unknown, ObjectReplica>();
   readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
-  readonly #rollout: Rollout;
-  readonly #operated: OperatedHost;
+  readonly #rollout: RolloutDetector;
+  readonly #operated: OperationHostDeps;
   readonly #finishMs: number;
   /**
    * An empty async context for batches of calls, which would otherwise inherit the context of the caller that opened
@@ -130,7 +130,11 @@ class HostObjects implements ObjectCalls {
     const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
     const { showErrors = false, commandLimitMs = defaultMs } = options;
     const bounds = { max: boundOf(options, "effectsMax"), eachMax: boundOf(options, "effectsEachMax") };
-    this.#finishMs = countOf(options.effectsFinishMs ?? LIMITS.objectEffectsFinishMs, "effectsFinishMs", 2 ** 31 - 1);
+    this.#finishMs = checkWholeNumber(
+      options.effectsFinishMs ?? LIMITS.objectEffectsFinishMs,
+      "effectsFinishMs",
+      2 ** 31 - 1,
+    );
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
     const env = envOf(host);
@@ -163,12 +167,12 @@ class HostObjects implements ObjectCalls {
       keyspaceOf: (shardId) => (host.registry === undefined ? "" : host.registry.keyspaceOf(shardId)),
       showsKeys,
     });
-    this.#rollout = new Rollout({
+    this.#rollout = new RolloutDetector({
       env: this.#env,
       others: () => host.registry?.apiAddresses().filter((address) => address !== host.apiAddress) ?? [],
       ask: async (address, app, timeoutMs) => {
         const other = (await peers.connection()).shards.host(address);
-        return await operateWith((call) => other.callObject(call, { timeoutMs }))(0, "methods", { app });
+        return await createOperationCaller((call) => other.callObject(call, { timeoutMs }))(0, "methods", { app });
       },
     });
     this.#peers = options.peers ?? peers;

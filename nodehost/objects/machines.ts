@@ -9,16 +9,19 @@ import { SlotCache } from "./table/slot-cache.js";
  * Creates the state machines of one app. This interface hides their classes. Exposing them would make the package's
  * type declarations depend on those of lmdb, which do not compile.
  */
-export interface Machines {
+export interface StateMachineFactories {
   inMemory(replicaId: number): ConcurrentStateMachine;
   onDisk(replicaId: number, directory: string): Promise<OnDiskStateMachine>;
 }
 
-export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, cacheBytes: number): Machines {
+export function createStateMachineFactories(
+  definitions: ReadonlyMap<string, ObjectDefinition>,
+  cacheBytes: number,
+): StateMachineFactories {
   const cache = new SlotCache(cacheBytes, cacheBytes);
   const decoded = new SlotCache(LIMITS.objectCacheBytes);
   // Rewrite one file at a time, because concurrent rewrites would need disk space for all their copies.
-  const inTurn = oneAtATime();
+  const inTurn = createRewriteQueue();
   return {
     inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { cache: decoded }),
     async onDisk(replicaId, directory) {
@@ -33,7 +36,7 @@ export function machinesOf(definitions: ReadonlyMap<string, ObjectDefinition>, c
  * Returns a `RewriteQueue`, which runs file rewrites one after the other. The type is spelled out, because importing it
  * would also pull in lmdb's types.
  */
-export function oneAtATime(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
+export function createRewriteQueue(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve();
   return (rewrite, signal) => {
     const before = last;

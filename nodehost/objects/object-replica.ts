@@ -4,16 +4,16 @@
  */
 
 import type { ErrorCode } from "../../shared/errors.js";
-import { CallSlices } from "../../shared/scheduling/call-slices.js";
+import { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { Admission } from "./calls/admission.js";
 import { Calls } from "./calls/calls.js";
 import { Reads } from "./calls/reads.js";
 import type { MethodNames } from "./calls/rollout.js";
 import { SplitCalls } from "./calls/split-calls.js";
-import { InsideCalls } from "./effects/inside-calls.js";
+import { EffectObjectCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
-import { type ShardFigures, ShardGauge } from "./metrics/shard-figures.js";
+import { type ObjectShardStats, ShardGauge } from "./metrics/shard-figures.js";
 import type { Application } from "./run/application.js";
 import { WaitList } from "./run/backpressure.js";
 import { CrashGuard } from "./run/crash-guard.js";
@@ -21,11 +21,11 @@ import type { CrashMarker } from "./run/crash-marker.js";
 import { Executor } from "./run/executor.js";
 import { mayRun } from "./run/gate.js";
 import { publicNames } from "./run/method.js";
-import { MethodCounters, type TakenRuns } from "./run/method-counters.js";
+import { MethodCounters, type MethodRunCounts } from "./run/method-counters.js";
 import type { ReplicaPort } from "./run/replica-port.js";
 import { RunnerElection } from "./run/runner-election.js";
 import { isEffect } from "./state/task.js";
-import { Courier } from "./tasks/courier.js";
+import { OutboxSender } from "./tasks/courier.js";
 import { Expirer } from "./tasks/expirer.js";
 import { ExpiryWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
@@ -40,12 +40,12 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const running = { ...replica, time: () => clock.now() };
   const crashGuard = new CrashGuard(replica, marker, () => election.wakeJobs());
   const counters = new MethodCounters(application.countsKeys);
-  const slices = replica.slices ?? new CallSlices(replica.env);
+  const slices = replica.slices ?? new CallScheduler(replica.env);
 
   // Messages between shards.
   const waiting = new WaitList();
   const inbox = new Inbox(replica, waiting);
-  const courier = new Courier(replica, election, inbox);
+  const courier = new OutboxSender(replica, election, inbox);
 
   // Commands and tasks.
   const expirer = new Expirer(running, application.effects);
@@ -63,7 +63,7 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const calls = new Calls(replica, { admission, election, executor, reads, expiry, splitCalls, operated, slices });
 
   // Effects, which can themselves call objects.
-  const inside = new InsideCalls(running, (call, options) => calls.call(call, options));
+  const inside = new EffectObjectCalls(running, (call, options) => calls.call(call, options));
   const called = () => expirer.calledEffects();
   const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
 
@@ -163,18 +163,18 @@ export class ObjectReplica {
     return mayRun("command", this.#replica.machine);
   }
 
-  /** Describes the outgoing messages that are not delivered yet. See `Courier.backlog`. */
+  /** Describes the outgoing messages that are not delivered yet. See `OutboxSender.backlog`. */
   backlog(): string | undefined {
     return this.#parts.courier.backlog();
   }
 
   /** Returns the counts of the methods that have run on this replica since the last call, and resets them. */
-  takeRuns(): TakenRuns {
+  takeRuns(): MethodRunCounts {
     return this.#parts.counters.take();
   }
 
   /** Returns the shard's metrics, or undefined if this replica is not the leader. */
-  figures(): ShardFigures | undefined {
+  figures(): ObjectShardStats | undefined {
     return this.#parts.gauge.measure();
   }
 

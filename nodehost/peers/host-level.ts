@@ -13,15 +13,15 @@ import {
   FEATURE_LEVEL,
   FEATURE_LEVEL_MIN,
   HOSTS_LEVEL_MIN,
-  newerNeeded,
+  newerVersionNeededMessage,
   versionOfLevel,
 } from "../../shared/types/features.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import type { StoredLevels } from "../datadir/host-dir.js";
-import { PeerLevels } from "./peer-rules.js";
+import { PeerFeatureLevels } from "./peer-rules.js";
 
-export interface HostLevelOptions {
+export interface HostFeatureLevelOptions {
   readonly env: Pick<Env, "now" | "logger">;
   readonly hasMasters: boolean;
   readonly stored: StoredLevels;
@@ -29,10 +29,10 @@ export interface HostLevelOptions {
   readonly store: (levels: StoredLevels) => Promise<void>;
 }
 
-export class HostLevel {
+export class HostFeatureLevel {
   /** The feature levels that peers have reported in their handshakes. */
-  readonly peers: PeerLevels;
-  readonly #options: HostLevelOptions;
+  readonly peers: PeerFeatureLevels;
+  readonly #options: HostFeatureLevelOptions;
   readonly #mayLog: (kind: string) => boolean;
   #stored: StoredLevels;
   #wanted: StoredLevels;
@@ -41,13 +41,13 @@ export class HostLevel {
   #storing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
-  constructor(options: HostLevelOptions) {
+  constructor(options: HostFeatureLevelOptions) {
     this.#options = options;
     this.#mayLog = oncePerMinute(options.env.now);
     this.#stored = options.stored;
     this.#wanted = options.stored;
     const requiredLevel = (): number => (options.hasMasters ? this.#wanted.levelInForce : 0);
-    this.peers = new PeerLevels({ requiredLevel, onPeer: () => {} });
+    this.peers = new PeerFeatureLevels({ requiredLevel, onPeer: () => {} });
   }
 
   /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */
@@ -67,7 +67,7 @@ export class HostLevel {
    */
   learn(level: number): Promise<void> {
     if (level > FEATURE_LEVEL && this.#mayLog("newer")) {
-      this.#options.env.logger.error({ error: newerNeeded(level) }, "other hosts refuse this host");
+      this.#options.env.logger.error({ error: newerVersionNeededMessage(level) }, "other hosts refuse this host");
     }
     this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL));
     return this.#raise(this.#told, this.#told);

@@ -5,7 +5,7 @@
  * A host's time advances with its monotonic clock, so one reading per connection is enough. The reading was taken
  * before it arrived, so a peer's time is never overestimated. It stays valid after the peer has disconnected.
  */
-import { type ClockVote, countVotes } from "../../shared/clock-votes.js";
+import { type ClockVote, medianClockRange } from "../../shared/clock-votes.js";
 import { machineOf } from "../../shared/input/host-port.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -59,7 +59,9 @@ export class PeerClocks {
     });
     const heard = members.flatMap(({ clock }) => clock ?? []);
     if (heard.some(({ offsetMs }) => offsetMs === undefined)) return own.offsetMs;
-    const { machines, fromMs } = countVotes(members.map(({ target, clock }) => clock ?? this.#unheard(target, heard)));
+    const { machines, fromMs } = medianClockRange(
+      members.map(({ target, clock }) => clock ?? this.#unheard(target, heard)),
+    );
     if (machines === 1 && heard.includes(own)) return own.offsetMs;
     return Number.isFinite(fromMs) ? fromMs : undefined;
   }

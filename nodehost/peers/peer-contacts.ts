@@ -14,7 +14,7 @@ import type { Transport } from "../transport/index.js";
 
 const CONTACTS = 3;
 
-export interface PeerContactsOptions {
+export interface PeerConnectivityOptions {
   readonly env: Pick<Env, "now">;
   readonly hostId: HostId;
   readonly transport: Pick<Transport, "beat" | "flush" | "hostAt" | "roundTripMs">;
@@ -25,14 +25,14 @@ interface Failure {
   why: string;
 }
 
-export class PeerContacts {
-  readonly #options: PeerContactsOptions;
+export class PeerConnectivityCheck {
+  readonly #options: PeerConnectivityOptions;
   readonly #known = new Set<HostId>();
   /** Hosts that do not respond, with the time and reason. */
   readonly #failures = new Map<HostId, Failure>();
   #called: readonly HostId[] = [];
 
-  constructor(options: PeerContactsOptions) {
+  constructor(options: PeerConnectivityOptions) {
     this.#options = options;
   }
 

@@ -14,7 +14,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
-import { MovedHosts } from "../datadir/moved-hosts.js";
+import { HostMoveVerifier } from "../datadir/moved-hosts.js";
 import type { PeerRegister } from "../datadir/peer-register.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import {
@@ -27,10 +27,10 @@ import {
   type TransportHandler,
 } from "../transport/index.js";
 import type { PeerClocks } from "./peer-clocks.js";
-import type { PeerContacts } from "./peer-contacts.js";
+import type { PeerConnectivityCheck } from "./peer-contacts.js";
 
 /** Instruction for operators, appended to errors about a refused directory. */
-export const REFUSED_TODO =
+export const REFUSED_DIRECTORY_ADVICE =
   "stop it permanently, let its replicas be replaced under new ids, and start this host again with an empty directory";
 
 export interface PeerGateOptions {
@@ -39,7 +39,7 @@ export interface PeerGateOptions {
   readonly peers: PeerRegister;
   readonly addressBook: AddressBook;
   readonly transport: Pick<Transport, "beat" | "flush" | "peerAt">;
-  readonly contacts: Pick<PeerContacts, "onUnreachable">;
+  readonly contacts: Pick<PeerConnectivityCheck, "onUnreachable">;
   readonly clocks: PeerClocks;
 }
 
@@ -48,14 +48,14 @@ export class PeerGate implements TransportHandler {
   /** Messages of peers whose incarnation is not durably recorded yet. */
   readonly #held = new Map<HostId, { readonly from: Hello; readonly messages: readonly WireMessage[] }[]>();
   readonly #refusedPeers: Counter;
-  readonly #moved: MovedHosts;
+  readonly #moved: HostMoveVerifier;
   readonly #twins = new Set<string>();
   readonly #mayLog: (kind: string) => boolean;
 
   constructor(options: PeerGateOptions) {
     this.#options = options;
     this.#mayLog = oncePerMinute(options.env.now);
-    this.#moved = new MovedHosts(options.env, options.transport);
+    this.#moved = new HostMoveVerifier(options.env, options.transport);
     this.#refusedPeers = options.env.metrics.counter(
       "drumline_peers_refused_total",
       "Connections refused because the peer's directory is old, lost or copied",
@@ -112,7 +112,7 @@ export class PeerGate implements TransportHandler {
     }
     if (!byPeer || (code !== "DL_ERR_DATA_STALE" && code !== "DL_ERR_HOST_CLONED")) return;
     const said = message.slice(message.lastIndexOf(PEER_ANSWERED) + PEER_ANSWERED.length);
-    this.refuse({ code, detail: `${peer} refuses this directory: ${said}; ${REFUSED_TODO}` });
+    this.refuse({ code, detail: `${peer} refuses this directory: ${said}; ${REFUSED_DIRECTORY_ADVICE}` });
   }
 
   async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
@@ -163,6 +163,6 @@ export class PeerGate implements TransportHandler {
     }
     if (!peers.startedAfter(hello)) return;
     const what = `the process at ${raftAddress} has the same identity and started before this one`;
-    this.refuse({ code: "DL_ERR_HOST_CLONED", detail: `${what}; ${REFUSED_TODO}` });
+    this.refuse({ code: "DL_ERR_HOST_CLONED", detail: `${what}; ${REFUSED_DIRECTORY_ADVICE}` });
   }
 }

@@ -38,15 +38,15 @@ export interface PeerBuild extends Build {
  * transport, by default TCP.
  */
 export function withPeerRules(rules: PeerRules, make: TransportFactory = createTcpTransport): TransportFactory {
-  return (setup) => withPeerLevels(new PeerLevels(rules), make)(setup);
+  return (setup) => withPeerLevels(new PeerFeatureLevels(rules), make)(setup);
 }
 
 /** Like `withPeerRules`, for a caller that also reads the levels of the peers. */
-export function withPeerLevels(levels: PeerLevels, make: TransportFactory): TransportFactory {
+export function withPeerLevels(levels: PeerFeatureLevels, make: TransportFactory): TransportFactory {
   return (setup) => guarded(make({ ...setup, hello: () => ({ ...setup.hello(), build: levels.build() }) }), levels);
 }
 
-export class PeerLevels {
+export class PeerFeatureLevels {
   readonly #rules: PeerRules;
   /** Feature levels of peers in their last handshake, by host id and by address. */
   readonly #levels = new Map<HostId | Target, number>();
@@ -100,7 +100,7 @@ export class PeerLevels {
   }
 }
 
-function guarded(transport: Transport, levels: PeerLevels): Transport {
+function guarded(transport: Transport, levels: PeerFeatureLevels): Transport {
   return {
     start: (handler) => transport.start(guardedHandler(handler, levels)),
     send: (target, message, mayWait) => {
@@ -128,7 +128,7 @@ function guarded(transport: Transport, levels: PeerLevels): Transport {
   };
 }
 
-function guardedHandler(handler: TransportHandler, levels: PeerLevels): TransportHandler {
+function guardedHandler(handler: TransportHandler, levels: PeerFeatureLevels): TransportHandler {
   return {
     onHello: (hello) => {
       levels.check(hello);

@@ -3,11 +3,11 @@ import { type BlockBody, type EntryBlock, sealBlock } from "../../shared/raft/bl
 import type { RaftState } from "./state.js";
 
 /** Turns `body` into the next block of the log by giving it an index, a term and a checksum. Does not append it. */
-export function sealNext(s: RaftState, body: BlockBody): EntryBlock {
+export function sealNextBlock(s: RaftState, body: BlockBody): EntryBlock {
   return sealBlock(body, { shardId: s.shardId, firstIndex: s.log.last + 1, term: s.term }, s.crc32);
 }
 
-/** Appends a block made by `sealNext`. The next `takeOutput` sends it to the followers. */
+/** Appends a block made by `sealNextBlock`. The next `takeOutput` sends it to the followers. */
 export function appendSealed(s: RaftState, block: EntryBlock): void {
   s.log.append(block);
   s.replicateDue = true;
@@ -15,6 +15,6 @@ export function appendSealed(s: RaftState, block: EntryBlock): void {
 }
 
 /** Appends an entry that the leader itself created. */
-export function appendOwn(s: RaftState, body: BlockBody): void {
-  appendSealed(s, sealNext(s, body));
+export function appendLeaderEntry(s: RaftState, body: BlockBody): void {
+  appendSealed(s, sealNextBlock(s, body));
 }

@@ -33,7 +33,7 @@ export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
  * Records that a member answered a vote or pre-vote request, whether it granted or refused. A diagnosis can then tell
  * which members the election is not waiting for.
  */
-export function noteAnswer(s: RaftState, { type, from }: Message): void {
+export function recordVoteResponse(s: RaftState, { type, from }: Message): void {
   if (type !== MessageType.PreVoteResp && type !== MessageType.VoteResp) return;
   if (s.voterIds.includes(from)) s.answeredMs.set(from, s.nowMs);
 }
@@ -46,7 +46,7 @@ export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }:
  * Records it as the `blockedReason` if the leader takes this replica for a witness although it has data, or the
  * reverse. In both cases this replica rejects the leader's entries and snapshots as malformed.
  */
-export function noteWrongKind(s: RaftState, m: Message): void {
+export function recordWitnessMismatch(s: RaftState, m: Message): void {
   if (m.to !== s.id || m.shardId !== s.shardId || m.from === s.id) return;
   const { witness } = s.config;
   const isWrong =

@@ -18,7 +18,7 @@ export const NOTICES_MAX = 1024;
  * Heartbeat interval of a leader that has lost contact with its quorum but does not step down, in election timeouts. It
  * must exceed 2, the longest randomized timeout of a follower, so that the followers can elect another leader.
  */
-export const CUT_OFF_TIMEOUTS = 3;
+export const ISOLATED_HEARTBEAT_TIMEOUTS = 3;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */
 export const SNAPSHOT_WAIT_TIMEOUTS = 600;
 

@@ -30,7 +30,7 @@ import {
   type VoteMessage,
   type VoteRespMessage,
 } from "../../shared/raft/message.js";
-import { handleLogAhead, noteAnswer, noteWrongKind } from "./blocked-reason.js";
+import { handleLogAhead, recordVoteResponse, recordWitnessMismatch } from "./blocked-reason.js";
 import { handleCommitNews } from "./commit-exchange.js";
 import {
   handlePreVote,
@@ -38,24 +38,24 @@ import {
   handleTimeoutNow,
   handleVote,
   handleVoteResp,
-  inLease,
+  isLeaderSticky,
   refusePreVote,
   refuseVote,
 } from "./election.js";
 import { handleHeartbeat, handleInstallSnapshot, handleReplicate } from "./follower.js";
-import { handleLeaseAsk, handleLeaseGrant, hasPromised } from "./lease.js";
+import { handleLeaseAsk, handleLeaseGrant, isBoundByLease } from "./lease.js";
 import { handleNotice, isFromRemoved, isOutdatedLineage } from "./membership.js";
 import { handleMemoryReport } from "./memory-limit.js";
 import { handleLatePropose, handlePropose, handleProposeDropped } from "./proposals.js";
 import { endsQuiescence, handleQuiesce, wake } from "./quiesce.js";
 import { handleReadIndex, handleReadIndexResp } from "./readindex.js";
 import { handleHeartbeatResp, handleReplicateResp } from "./replication.js";
-import { armNextCampaign, becomeFollower } from "./roles.js";
+import { becomeFollower, scheduleCampaignRetry } from "./roles.js";
 import { sendHeartbeatResp } from "./send.js";
 import type { RaftState } from "./state.js";
 import { expectSuccessor } from "./transfer.js";
 import type { RaftRole } from "./types.js";
-import { isPlausible } from "./validate.js";
+import { isWellFormedMessage } from "./validate.js";
 
 interface MessageByType {
   [MessageType.PreVote]: PreVoteMessage;
@@ -158,9 +158,9 @@ export const ROLE_TABLE: Readonly<Record<RaftRole, Row>> = {
 };
 
 export function receive(s: RaftState, m: Message): void {
-  if (!isPlausible(s, m)) {
+  if (!isWellFormedMessage(s, m)) {
     s.counters.malformed += 1;
-    noteWrongKind(s, m);
+    recordWitnessMismatch(s, m);
     return;
   }
   if (m.type === MessageType.RemovedNotice || m.type === MessageType.Superseded) {
@@ -172,7 +172,7 @@ export function receive(s: RaftState, m: Message): void {
     handleCommitNews(s, m);
     return;
   }
-  if (s.leaderId === 0) noteAnswer(s, m);
+  if (s.leaderId === 0) recordVoteResponse(s, m);
   if (s.quiesced && endsQuiescence(s, m)) wake(s);
   if (!passesTermRule(s, m)) return;
   call(s, ROLE_TABLE[s.role], m.type, m);
@@ -196,7 +196,7 @@ function call<T extends MessageType>(
  */
 function passesTermRule(s: RaftState, m: Message): boolean {
   if ((m.type === MessageType.Vote && !m.transfer) || m.type === MessageType.PreVote) {
-    if (m.term >= s.term && (hasPromised(s) || inLease(s, m.from))) return false;
+    if (m.term >= s.term && (isBoundByLease(s) || isLeaderSticky(s, m.from))) return false;
   }
   if (m.term === s.term) return true;
   if (m.term < s.term) {
@@ -212,7 +212,7 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   // before the successor's vote request, and a non-voting member gets no vote request at all.
   if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
   // Retry the campaign soon. Only with pre-vote, because then the campaign itself does not raise the term.
-  if (isLate && s.config.preVote) armNextCampaign(s);
+  if (isLate && s.config.preVote) scheduleCampaignRetry(s);
   return true;
 }
 

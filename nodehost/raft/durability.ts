@@ -3,10 +3,10 @@
  * messages: they are derived from the durable state after `persisted` (P07–P10, R9, R10).
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
-import { decide, sendPendingVote, voteIsDurable } from "./election.js";
+import { sendPendingVote, tallyVotes, voteIsDurable } from "./election.js";
 import { ackIndex, sendPendingAck } from "./follower.js";
 import { maybeCommit } from "./replication.js";
-import { releaseWaiting } from "./send.js";
+import { sendDeferredMessages } from "./send.js";
 import type { RaftState } from "./state.js";
 import type { RaftUpdate } from "./types.js";
 
@@ -44,14 +44,14 @@ export function persisted(s: RaftState, sequence: number): void {
   s.durableVote = write.vote;
   const { restoring } = s;
   if (restoring !== undefined && restoring.index === write.snapshotIndex) s.out.restore = restoring;
-  if (s.durableTerm === s.term) releaseWaiting(s);
+  if (s.durableTerm === s.term) sendDeferredMessages(s);
   if (s.role === "leader") {
     maybeCommit(s);
     // More entries are durable, and can be sent to the witnesses.
     if (s.membership.witnesses.size > 0) s.replicateDue = true;
   } else if (s.role === "candidate" && voteIsDurable(s)) {
     s.votes.set(s.id, true);
-    decide(s);
+    tallyVotes(s);
   }
 }
 

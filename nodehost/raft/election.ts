@@ -14,17 +14,17 @@ import {
 } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { sendLogAhead } from "./blocked-reason.js";
-import { askForCommit } from "./commit-exchange.js";
-import { hasPromised } from "./lease.js";
+import { exchangeCommitIndex } from "./commit-exchange.js";
+import { isBoundByLease } from "./lease.js";
 import { voteResult } from "./quorum.js";
 import {
-  armElection,
   becomeCandidate,
   becomeFollower,
   becomeLeader,
   becomePreCandidate,
   canCampaign,
   giveVote,
+  resetElectionTimer,
 } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
@@ -35,12 +35,12 @@ import { expectSuccessor } from "./transfer.js";
  * leader a read lease (lease.ts), it must not vote even for itself, and waits another election timeout instead.
  */
 export function startElection(s: RaftState): void {
-  if (hasPromised(s)) {
-    armElection(s);
+  if (isBoundByLease(s)) {
+    resetElectionTimer(s);
     return;
   }
   s.counters.campaignsLaunched += 1;
-  askForCommit(s);
+  exchangeCommitIndex(s);
   if (!s.config.preVote) {
     runForLeader(s, false);
     return;
@@ -53,7 +53,7 @@ export function startElection(s: RaftState): void {
   for (const to of s.voterIds) {
     if (to !== from) send(s, { type: MessageType.PreVote, shardId, from, to, term, lineage, lastIndex, lastTerm });
   }
-  decide(s);
+  tallyVotes(s);
 }
 
 function runForLeader(s: RaftState, transfer: boolean): void {
@@ -71,7 +71,7 @@ function runForLeader(s: RaftState, transfer: boolean): void {
  * Counts the votes of the current campaign. Also called when the membership changed or this replica's vote became
  * durable.
  */
-export function decide(s: RaftState): void {
+export function tallyVotes(s: RaftState): void {
   if (s.role !== "candidate" && s.role !== "preCandidate") return;
   const result = voteResult(s.voterIds, s.votes);
   if (result === "lost") becomeFollower(s, s.term, 0);
@@ -84,7 +84,7 @@ export function decide(s: RaftState): void {
  * election timeout, or because it is itself a leader with check-quorum, which would have stepped down had it lost its
  * quorum.
  */
-export function inLease(s: RaftState, candidate: ReplicaId): boolean {
+export function isLeaderSticky(s: RaftState, candidate: ReplicaId): boolean {
   if (s.role === "leader") return s.config.checkQuorum;
   if (s.leaderId === 0 || s.leaderId === candidate) return false;
   return s.nowMs - s.leaderContactMs < s.config.electionTimeoutMs;
@@ -93,7 +93,7 @@ export function inLease(s: RaftState, candidate: ReplicaId): boolean {
 function countVote(s: RaftState, from: ReplicaId, granted: boolean): void {
   if (!s.voterIds.includes(from)) return;
   s.votes.set(from, granted);
-  decide(s);
+  tallyVotes(s);
 }
 
 function canVoteFor(s: RaftState, candidate: ReplicaId): boolean {
@@ -101,8 +101,8 @@ function canVoteFor(s: RaftState, candidate: ReplicaId): boolean {
 }
 
 /**
- * Grants or refuses a vote. dispatch.ts has already checked the term and leader stickiness (`inLease`), so the message
- * has the current term.
+ * Grants or refuses a vote. dispatch.ts has already checked the term and leader stickiness (`isLeaderSticky`), so the
+ * message has the current term.
  */
 export function handleVote(s: RaftState, m: VoteMessage): void {
   if (m.transfer) expectSuccessor(s);

@@ -12,11 +12,11 @@ import {
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import { reportMemory } from "./memory-limit.js";
-import { commonIndex } from "./replication.js";
-import { armElection, becomeFollower } from "./roles.js";
+import { findConflictByTerm } from "./replication.js";
+import { becomeFollower, resetElectionTimer } from "./roles.js";
 import { send, sendHeartbeatResp } from "./send.js";
 import type { RaftState } from "./state.js";
-import { configsReadable } from "./validate.js";
+import { canDecodeConfigChanges } from "./validate.js";
 
 /** Accepts the sender as the leader of the current term. Returns false if another replica already is. */
 export function follow(s: RaftState, leaderId: ReplicaId): boolean {
@@ -26,7 +26,7 @@ export function follow(s: RaftState, leaderId: ReplicaId): boolean {
   }
   if (s.role !== "follower" || s.leaderId !== leaderId) becomeFollower(s, s.term, leaderId);
   s.leaderContactMs = s.nowMs;
-  armElection(s);
+  resetElectionTimer(s);
   // A leader has all committed entries, so the log matches up to the commit index.
   if (s.verified < s.log.commit) s.verified = s.log.commit;
   return true;
@@ -51,7 +51,7 @@ export function handleReplicate(s: RaftState, m: ReplicateMessage): void {
     return;
   }
   if (m.blocks.length > 0 && isBusy(s)) return;
-  if (!configsReadable(m.blocks)) {
+  if (!canDecodeConfigChanges(m.blocks)) {
     s.counters.malformed += 1;
     return;
   }
@@ -80,7 +80,7 @@ function isBusy({ log, busyBytesMax }: RaftState): boolean {
 function reject(s: RaftState, m: ReplicateMessage): void {
   s.counters.replicationsRejected += 1;
   const { log } = s;
-  const hintIndex = Math.max(log.commit, commonIndex(s, Math.min(m.prevIndex, log.last), m.prevTerm));
+  const hintIndex = Math.max(log.commit, findConflictByTerm(s, Math.min(m.prevIndex, log.last), m.prevTerm));
   const { shardId, id: from, term, lineage } = s;
   send(s, {
     type: MessageType.ReplicateResp,

@@ -86,6 +86,6 @@ export function holdsLease(s: RaftState): boolean {
 }
 
 /** True while this replica must not vote, because a read lease that it granted to a leader may still be valid. */
-export function hasPromised(s: RaftState): boolean {
+export function isBoundByLease(s: RaftState): boolean {
   return s.nowMs < s.promisedUntilMs;
 }

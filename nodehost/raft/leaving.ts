@@ -11,15 +11,15 @@ import type { RaftState } from "./state.js";
 import { sendTimeoutNow } from "./transfer.js";
 
 /** True while this leader's own removal is in its log and not applied. */
-export function isLeaving(s: RaftState): boolean {
-  return ownRemovalAt(s) > 0;
+export function isRemovingSelf(s: RaftState): boolean {
+  return pendingSelfRemovalIndex(s) > 0;
 }
 
 /**
  * Index of the unapplied membership change that removes this replica. 0 if there is none, or if it will be refused
  * because no voter would be left.
  */
-export function ownRemovalAt(s: RaftState): Index {
+export function pendingSelfRemovalIndex(s: RaftState): Index {
   const index = s.log.pendingConfigs.at(-1);
   if (index === undefined || s.membership.voters.size < 2) return 0;
   const blocks: EntryBlock[] = [];
@@ -37,7 +37,7 @@ export function ownRemovalAt(s: RaftState): Index {
  * Called once the leader has applied its own removal. Among the voters that have the whole log, sends TimeoutNow to the
  * voter that was in contact most recently.
  */
-export function handOver(s: RaftState): void {
+export function transferAfterRemoval(s: RaftState): void {
   if (s.role !== "leader") return;
   let successor: Progress | undefined;
   for (const peer of s.peers.values()) {

@@ -14,15 +14,15 @@ import {
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, roleOf } from "../../shared/types/membership.js";
 import { NOTICES_MAX } from "./constants.js";
-import { campaignIfAsked, decide } from "./election.js";
-import { handOver } from "./leaving.js";
+import { campaignIfAsked, tallyVotes } from "./election.js";
+import { transferAfterRemoval } from "./leaving.js";
 import { recheckPromotions } from "./promotion.js";
 import { confirmRounds } from "./readindex.js";
 import { maybeCommit } from "./replication.js";
-import { addPeers, armElection, becomeFollower } from "./roles.js";
+import { addPeers, becomeFollower, resetElectionTimer } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import { recheckTarget } from "./transfer.js";
+import { abortTransferIfTargetRemoved } from "./transfer.js";
 
 /** Adopts a membership unless it is older than the current one. */
 export function setMembership(s: RaftState, membership: Membership): void {
@@ -32,7 +32,7 @@ export function setMembership(s: RaftState, membership: Membership): void {
   const wasVoter = s.isVoter;
   s.membership = membership;
   refreshMembership(s);
-  if (!wasVoter && s.isVoter) armElection(s);
+  if (!wasVoter && s.isVoter) resetElectionTimer(s);
 }
 
 export function deriveFromMembership(s: RaftState): void {
@@ -48,19 +48,19 @@ export function refreshMembership(s: RaftState): void {
   s.lineage = Math.max(s.lineage, membership.lineage);
   for (const id of s.joining) if (!membership.nonVotings.has(id)) s.joining.delete(id);
   if (membership.removed.has(s.id)) s.removed ??= "removed";
-  if (!s.isVoter) handOver(s);
+  if (!s.isVoter) transferAfterRemoval(s);
   if (!s.isVoter && s.role !== "follower") becomeFollower(s, s.term, 0);
   if (s.role === "leader") {
     for (const id of s.peers.keys()) if (roleOf(membership, id) === undefined) s.peers.delete(id);
     for (const id of s.forwardedSeen.keys()) if (roleOf(membership, id) === undefined) s.forwardedSeen.delete(id);
     addPeers(s);
     s.activeMs = s.nowMs;
-    recheckTarget(s);
+    abortTransferIfTargetRemoved(s);
     recheckPromotions(s);
     maybeCommit(s);
     confirmRounds(s);
   } else {
-    decide(s);
+    tallyVotes(s);
   }
 }
 
@@ -83,7 +83,7 @@ export function restored(s: RaftState, meta: SnapshotMeta): void {
   s.log.configsAppliedTo(meta.index);
   if (s.snapshot === undefined || s.snapshot.index < meta.index) s.snapshot = meta;
   setMembership(s, meta.membership);
-  if (s.role !== "leader") armElection(s);
+  if (s.role !== "leader") resetElectionTimer(s);
 }
 
 /**

@@ -9,7 +9,7 @@ import {
   metadataBody,
   openBody,
   sealBlock,
-  singleBody,
+  singleEntryBody,
 } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { type Message, MessageType, REFUSAL_REASONS } from "../../shared/raft/message.js";
@@ -35,7 +35,7 @@ const command = fc.oneof(fc.constant(change), fc.uint8Array({ maxLength: 40 }));
 const body = fc.tuple(fc.integer({ min: 0, max: 2 }), key, command).map(([type, k, cmd]) => {
   const entryType = Object.values(EntryType)[type] ?? EntryType.Noop;
   const plain = { replicaId: 2, incarnation: 1, sequence: Number.isSafeInteger(k.sequence) ? Math.abs(k.sequence) : 0 };
-  return singleBody(entryType, plain, cmd);
+  return singleEntryBody(entryType, plain, cmd);
 });
 
 const place = (b: BlockBody, firstIndex: number, term: number): EntryBlock =>
@@ -156,7 +156,7 @@ test("an undecodable config change is refused, whether forwarded or replicated",
   const leader = net.elect(1);
   const { term, last } = leader.raft;
   const bad = () =>
-    singleBody(EntryType.ConfigChange, { replicaId: 2, incarnation: 1, sequence: 9 }, new Uint8Array(3));
+    singleEntryBody(EntryType.ConfigChange, { replicaId: 2, incarnation: 1, sequence: 9 }, new Uint8Array(3));
   leader.raft.receive(
     { type: MessageType.Propose, shardId: SHARD, from: 2, to: 1, term, lineage: 0, body: bad() },
     net.nowMs,

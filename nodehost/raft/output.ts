@@ -2,14 +2,14 @@
  * Collects everything that happened since the last output. All messages in an output can be sent immediately: votes and
  * acknowledgements are created from durable state only, and messages of a new term have waited in send.ts.
  */
-import { NONE } from "../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
 import { COMMITTED_BYTES_MAX } from "./constants.js";
 import { durableResponseDue, sendDurableResponses, takeUpdate, updateDue } from "./durability.js";
 import { readRoundDue, startReadRound } from "./readindex.js";
-import { feedPeers } from "./replication.js";
+import { replicateToPeers } from "./replication.js";
 import type { RaftState } from "./state.js";
-import { askDue, askTarget } from "./transfer.js";
+import { isTimeoutNowDue, sendTimeoutNowIfDue } from "./transfer.js";
 import type { Output } from "./types.js";
 
 /**
@@ -20,7 +20,7 @@ export function hasOutput(s: RaftState): boolean {
   const { out } = s;
   if (out.messages.length > 0 || s.replicateDue || updateDue(s) || durableResponseDue(s) || committedDue(s))
     return true;
-  if (out.transfer !== undefined || out.promotions.length > 0 || askDue(s)) return true;
+  if (out.transfer !== undefined || out.promotions.length > 0 || isTimeoutNowDue(s)) return true;
   if (out.readStates.length > 0 || out.dropped.length > 0 || out.snapshotRequests.length > 0) return true;
   return out.restore !== undefined || s.removed !== s.reportedRemoved || leaderChanged(s) || readRoundDue(s);
 }
@@ -35,21 +35,21 @@ function leaderChanged(s: RaftState): boolean {
 
 export function takeMessages(s: RaftState): readonly Message[] {
   const { messages } = s.out;
-  s.out.messages = NONE;
+  s.out.messages = EMPTY_LIST;
   return messages;
 }
 
 export function takeOutput(s: RaftState): Output {
   sendDurableResponses(s);
   startReadRound(s);
-  if (s.replicateDue) feedPeers(s);
-  askTarget(s);
+  if (s.replicateDue) replicateToPeers(s);
+  sendTimeoutNowIfDue(s);
   const { out } = s;
   const leader = leaderChanged(s) ? { leaderId: s.leaderId, term: s.term } : undefined;
   const output: Output = {
     update: takeUpdate(s),
     messages: out.messages,
-    committed: committedDue(s) ? s.log.takeCommitted(COMMITTED_BYTES_MAX) : NONE,
+    committed: committedDue(s) ? s.log.takeCommitted(COMMITTED_BYTES_MAX) : EMPTY_LIST,
     readStates: out.readStates,
     dropped: out.dropped,
     snapshotRequests: out.snapshotRequests,
@@ -62,11 +62,11 @@ export function takeOutput(s: RaftState): Output {
   s.reportedLeaderId = s.leaderId;
   s.reportedTerm = s.term;
   s.reportedRemoved = s.removed;
-  out.messages = NONE;
-  out.readStates = NONE;
-  out.dropped = NONE;
-  out.snapshotRequests = NONE;
-  out.promotions = NONE;
+  out.messages = EMPTY_LIST;
+  out.readStates = EMPTY_LIST;
+  out.dropped = EMPTY_LIST;
+  out.snapshotRequests = EMPTY_LIST;
+  out.promotions = EMPTY_LIST;
   out.restore = undefined;
   out.transfer = undefined;
   return output;

@@ -11,12 +11,12 @@ import {
   T,
   type TestNode,
 } from "../../test/kit/raft/raft-net.js";
-import type { PromotionEnd } from "./types.js";
+import type { PromotionResult } from "./types.js";
 
 const POLICY = { maxLagEntries: 3, rounds: 3, timeoutMs: 20 * T };
 
 /** Three voters with leader 1, and the non-voting member 4. */
-function withLearner(config: NetOptions["config"] = {}): { net: Net; leader: TestNode; ends: () => PromotionEnd[] } {
+function withLearner(config: NetOptions["config"] = {}): { net: Net; leader: TestNode; ends: () => PromotionResult[] } {
   const net = new Net({ voters: [1, 2, 3], config });
   const leader = net.elect(1);
   net.add(4, membershipOf([]));

@@ -1,27 +1,27 @@
 /**
  * Automatic promotion of non-voting members that have caught up (thesis 4.2.1), on the leader. Invariant (R22): a
  * leader promotes no member that is silent, lags by more than the limit, or is still restoring its snapshot, whether by
- * policy or by request (`isPremature`, P21). Such a voter raises the quorum, but can neither lead nor serve.
+ * policy or by request (`isPrematurePromotion`, P21). Such a voter raises the quorum, but can neither lead nor serve.
  */
 
 import { defined } from "../../shared/assert.js";
-import { pushed } from "../../shared/lazy-list.js";
-import { EntryType, singleBody } from "../../shared/raft/block.js";
+import { pushOrCreate } from "../../shared/lazy-list.js";
+import { EntryType, singleEntryBody } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
-import { appendOwn } from "./append.js";
+import { appendLeaderEntry } from "./append.js";
 import type { Progress } from "./progress.js";
-import { isHeard, wouldStrand } from "./reconfig.js";
+import { isPeerReachable, wouldLoseQuorum } from "./reconfig.js";
 import type { Promotion, RaftState } from "./state.js";
 import { isTransferring } from "./transfer.js";
-import type { PromotionEnd, PromotionPolicy, PromotionRefusal, PromotionStatus } from "./types.js";
+import type { PromotionPolicy, PromotionRefusal, PromotionResult, PromotionStatus } from "./types.js";
 
 /**
  * Promotion policy for members that were requested as voters, but were added as non-voting members so that they catch
  * up first (reconfig.ts). Its timeout practically never expires.
  */
-export const JOINING: PromotionPolicy = { maxLagEntries: 100, rounds: 3, timeoutMs: 2 ** 52 };
+export const JOINING_PROMOTION_POLICY: PromotionPolicy = { maxLagEntries: 100, rounds: 3, timeoutMs: 2 ** 52 };
 
 export function beginPromotion(s: RaftState, id: ReplicaId, policy: PromotionPolicy): PromotionRefusal | undefined {
   if (s.role !== "leader") return "notLeader";
@@ -56,7 +56,7 @@ export function recheckPromotions(s: RaftState): void {
     }
   }
   for (const id of nonVotings.keys()) {
-    const policy = s.config.autoPromote ?? (s.joining.has(id) ? JOINING : undefined);
+    const policy = s.config.autoPromote ?? (s.joining.has(id) ? JOINING_PROMOTION_POLICY : undefined);
     if (policy !== undefined && !s.promotions.has(id)) beginPromotion(s, id, policy);
   }
 }
@@ -66,7 +66,7 @@ export function recheckPromotions(s: RaftState): void {
  * everything that was in the leader's log when the round began. It is successful if it took at most an election timeout
  * and ended with a small lag. After enough consecutive successful rounds the leader appends the promotion.
  */
-export function countRound(s: RaftState, peer: Progress): void {
+export function advancePromotion(s: RaftState, peer: Progress): void {
   const promotion = s.promotions.get(peer.id);
   if (promotion === undefined || promotion.gaveUp || promotion.appendedAt !== 0) return;
   if (s.nowMs >= promotion.deadlineMs) {
@@ -97,16 +97,16 @@ function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void 
     bootstrap: false,
   };
   // Skip a promotion that could be committed and then leave the shard without a reachable quorum.
-  if (wouldStrand(s, change)) return;
+  if (wouldLoseQuorum(s, change)) return;
   const nobody = { replicaId: 0, incarnation: 0, sequence: 0 };
-  appendOwn(s, singleBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));
+  appendLeaderEntry(s, singleEntryBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));
   promotion.appendedAt = s.log.last;
 }
 
 /** True if `change` would promote a member that is silent, restores a snapshot, or lags by more than the limit. */
-export function isPremature(s: RaftState, change: ConfigChange): boolean {
+export function isPrematurePromotion(s: RaftState, change: ConfigChange): boolean {
   if (change.kind !== "addVoter" || !s.membership.nonVotings.has(change.replicaId)) return false;
-  if (!isHeard(s, change.replicaId) || s.peer(change.replicaId).restoring) return true;
+  if (!isPeerReachable(s, change.replicaId) || s.peer(change.replicaId).restoring) return true;
   return s.log.last - s.peer(change.replicaId).match > s.config.promotionLagEntriesMax;
 }
 
@@ -143,13 +143,13 @@ export function abandonPromotions(s: RaftState): void {
   s.promotions.clear();
 }
 
-function giveUp(s: RaftState, id: ReplicaId, promotion: Promotion, reason: PromotionEnd["reason"]): void {
+function giveUp(s: RaftState, id: ReplicaId, promotion: Promotion, reason: PromotionResult["reason"]): void {
   promotion.gaveUp = true;
   end(s, id, promotion, reason);
 }
 
-function end(s: RaftState, replicaId: ReplicaId, promotion: Promotion, reason: PromotionEnd["reason"]): void {
-  s.out.promotions = pushed(s.out.promotions, { replicaId, reason, index: promotion.appendedAt });
+function end(s: RaftState, replicaId: ReplicaId, promotion: Promotion, reason: PromotionResult["reason"]): void {
+  s.out.promotions = pushOrCreate(s.out.promotions, { replicaId, reason, index: promotion.appendedAt });
 }
 
 export function promotionStatus(s: RaftState): PromotionStatus[] {

@@ -3,7 +3,7 @@
  * dropped. A proposal is reported as dropped only if it was not appended and never will be. A leader appends a
  * forwarded proposal at most once, and none while it transfers its leadership (P19).
  */
-import { type BlockBody, EntryType, singleBody } from "../../shared/raft/block.js";
+import { type BlockBody, EntryType, singleEntryBody } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   MessageType,
@@ -13,15 +13,15 @@ import {
   type RefusalReason,
 } from "../../shared/raft/message.js";
 import { roleOf } from "../../shared/types/membership.js";
-import { appendOwn, appendSealed, sealNext } from "./append.js";
-import { isLeaving } from "./leaving.js";
+import { appendLeaderEntry, appendSealed, sealNextBlock } from "./append.js";
+import { isRemovingSelf } from "./leaving.js";
 import { isMemoryLimited } from "./memory-limit.js";
-import { isPremature } from "./promotion.js";
-import { safeChange } from "./reconfig.js";
+import { isPrematurePromotion } from "./promotion.js";
+import { toSafeConfigChange } from "./reconfig.js";
 import { dropProposal, send } from "./send.js";
 import type { RaftState, SeenSequences } from "./state.js";
 import { isTransferring } from "./transfer.js";
-import { configsOf } from "./validate.js";
+import { decodeBlockConfigChanges } from "./validate.js";
 
 export function propose(s: RaftState, body: BlockBody): void {
   if (s.role === "leader") {
@@ -44,7 +44,7 @@ export function propose(s: RaftState, body: BlockBody): void {
  */
 function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefined {
   if (isTransferring(s)) return "transferring";
-  if (isLeaving(s)) return body.hasConfigChange ? "configChangePending" : "transferring";
+  if (isRemovingSelf(s)) return body.hasConfigChange ? "configChangePending" : "transferring";
   if (!body.hasConfigChange) {
     if (s.log.busyBytes > s.busyBytesMax) return "busy";
     s.memoryLimited = isMemoryLimited(s);
@@ -53,15 +53,15 @@ function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefine
     const free = s.log.pendingConfigs.length === 0 && s.log.commit >= s.termStart && body.count === 1;
     if (!free) return "configChangePending";
   }
-  const block = sealNext(s, body);
+  const block = sealNextBlock(s, body);
   if (block.hasConfigChange) {
-    const change = configsOf(block)?.[0];
+    const change = decodeBlockConfigChanges(block)?.[0];
     if (change === undefined) return "configChangePending";
-    if (isPremature(s, change)) return "notCaughtUp";
-    const safe = safeChange(s, change);
+    if (isPrematurePromotion(s, change)) return "notCaughtUp";
+    const safe = toSafeConfigChange(s, change);
     if (safe === undefined) return "unsafe";
     if (safe !== change) {
-      appendOwn(s, singleBody(EntryType.ConfigChange, body.firstKey, encodeConfigChange(safe)));
+      appendLeaderEntry(s, singleEntryBody(EntryType.ConfigChange, body.firstKey, encodeConfigChange(safe)));
       return undefined;
     }
   }

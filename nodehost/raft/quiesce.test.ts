@@ -5,10 +5,10 @@ import { test } from "node:test";
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
-import type { MemberHost, RaftConfig } from "./types.js";
+import type { MemberHostLiveness, RaftConfig } from "./types.js";
 
 const AFTER = 3 * T;
-const all = (): MemberHost => "watching";
+const all = (): MemberHostLiveness => "watching";
 
 function idleNet(voters: readonly number[] = [1, 2, 3], extra: Partial<RaftConfig> = {}): Net {
   const net = new Net({ voters, config: { quiesceAfterMs: AFTER, ...extra } });
@@ -68,7 +68,7 @@ test("without the setting no shard becomes quiescent", () => {
 });
 
 test("a leader does not become quiescent while a member lags, is silent, or cannot be monitored", () => {
-  const cases: [string, (net: Net) => void, (member: number) => MemberHost][] = [
+  const cases: [string, (net: Net) => void, (member: number) => MemberHostLiveness][] = [
     ["a watched member lacks entries", lagging, all],
     ["a watched member is silent", dies, all],
     ["the host of a member that talks does not watch", () => {}, (member) => (member === 3 ? "heard" : "watching")],

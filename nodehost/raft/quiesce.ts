@@ -17,10 +17,10 @@ import type { Progress } from "./progress.js";
 import { isPromoting } from "./promotion.js";
 import { quorumValue } from "./quorum.js";
 import { sendHeartbeats } from "./replication.js";
-import { armElection, canCampaign, setLeader } from "./roles.js";
+import { canCampaign, resetElectionTimer, setLeader } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import type { MemberHost } from "./types.js";
+import type { MemberHostLiveness } from "./types.js";
 
 /** True if a leader has been idle for long enough and nothing is in progress. */
 export function quiesceDue(s: RaftState): boolean {
@@ -42,7 +42,7 @@ function isAtRest(s: RaftState): boolean {
  * either be in contact, have the whole log and run on a host that monitors this one, or be silent together with its
  * host. A silent member on a live host would miss the Quiesce message, and nobody would notice when it starts later.
  */
-export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHost): boolean {
+export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
   if (!quiesceDue(s)) return false;
   const resting = new Set<ReplicaId>();
   const silentSinceMs = s.nowMs - s.config.electionTimeoutMs;
@@ -110,7 +110,7 @@ export function wakeForRequest(s: RaftState): void {
   if (!s.quiesced) return;
   s.quiesced = false;
   if (s.role !== "leader") {
-    armElection(s);
+    resetElectionTimer(s);
     return;
   }
   s.activeMs = s.nowMs;
@@ -125,7 +125,7 @@ export function wakeForRequest(s: RaftState): void {
  * Wakes a quiesced replica because its leader's host has failed. The preferred candidate campaigns immediately, and the
  * other members wait for an election timeout.
  */
-export function leaderGone(s: RaftState): void {
+export function handleLeaderHostFailure(s: RaftState): void {
   if (!s.quiesced || s.role === "leader") return;
   const candidate = preferredCandidate(s);
   wake(s);
@@ -138,7 +138,7 @@ export function leaderGone(s: RaftState): void {
  * counts as contact with the peer, and contact with the leader's host as contact with the leader. For the leader's
  * host, `atMs` must be a time at which that host still reported this shard as quiesced.
  */
-export function heardAtRest(s: RaftState, member: ReplicaId, atMs: TimeMs): void {
+export function recordQuiescedContact(s: RaftState, member: ReplicaId, atMs: TimeMs): void {
   if (!s.quiesced) return;
   const peer = s.peers.get(member);
   if (peer !== undefined) peer.hostHeardMs = Math.max(peer.hostHeardMs, atMs);

@@ -11,24 +11,24 @@ import { receive } from "./dispatch.js";
 import { persisted } from "./durability.js";
 import { startElection } from "./election.js";
 import { leaseUntilMs } from "./lease.js";
-import { isLeaving } from "./leaving.js";
+import { isRemovingSelf } from "./leaving.js";
 import { configChangeApplied, refreshMembership, restored } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput, takeMessages, takeOutput } from "./output.js";
 import { beginPromotion, promotionStatus } from "./promotion.js";
 import { propose } from "./proposals.js";
-import { heardAtRest, leaderGone, quiesce, wake, wakeForRequest } from "./quiesce.js";
+import { handleLeaderHostFailure, quiesce, recordQuiescedContact, wake, wakeForRequest } from "./quiesce.js";
 import { localRead } from "./readindex.js";
 import { mayWait, releaseEntries } from "./replication.js";
-import { armElection, canCampaign } from "./roles.js";
-import { canPack, pack, type RaftRow, statusOfRow, unpack } from "./row.js";
+import { canCampaign, resetElectionTimer } from "./roles.js";
+import { canPack, type PackedRaftState, pack, packedStatus, unpack } from "./row.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
 import { logAtStart, RaftState } from "./state.js";
-import { avoidLeadership, deadlineMs, excuse, reconfigure, stepDown, tick } from "./timers.js";
+import { avoidLeadership, deadlineMs, extendTimeoutsAfterStall, reconfigure, stepDown, tick } from "./timers.js";
 import { beginTransfer, isTransferring } from "./transfer.js";
 import type {
   Counters,
-  MemberHost,
+  MemberHostLiveness,
   Output,
   PeerStatus,
   PromotionPolicy,
@@ -46,14 +46,14 @@ export class Raft implements RaftCore {
    * The state, either complete or packed into a compact form while the shard is quiesced (row.ts). Methods that handle
    * input use `#s`, which unpacks it. Getters read this field directly, so that the state stays packed.
    */
-  #kept: RaftState | RaftRow;
+  #kept: RaftState | PackedRaftState;
 
   constructor(deps: RaftDeps) {
     const s = new RaftState(deps, logAtStart(deps));
     this.#kept = s;
     refreshMembership(s);
     s.log.commitEarlierConfigs();
-    armElection(s);
+    resetElectionTimer(s);
   }
 
   get #s(): RaftState {
@@ -118,7 +118,7 @@ export class Raft implements RaftCore {
   isChangingLeader(nowMs: TimeMs): boolean {
     const s = this.#kept;
     if (s.packed) return false;
-    return s.role === "leader" ? isTransferring(s) || isLeaving(s) : nowMs < s.successorDueMs;
+    return s.role === "leader" ? isTransferring(s) || isRemovingSelf(s) : nowMs < s.successorDueMs;
   }
 
   mayWait(message: Message): boolean {
@@ -191,7 +191,7 @@ export class Raft implements RaftCore {
 
   yieldElection(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    if (this.#s.role !== "leader") armElection(this.#s);
+    if (this.#s.role !== "leader") resetElectionTimer(this.#s);
   }
 
   promote(replicaId: ReplicaId, policy: PromotionPolicy, nowMs: TimeMs): PromotionRefusal | undefined {
@@ -215,7 +215,7 @@ export class Raft implements RaftCore {
     reconfigure(this.#s, config);
   }
 
-  quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHost): boolean {
+  quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
     this.#advance(nowMs);
     return quiesce(this.#s, hostOf);
   }
@@ -226,11 +226,11 @@ export class Raft implements RaftCore {
 
   leaderGone(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    leaderGone(this.#s);
+    handleLeaderHostFailure(this.#s);
   }
 
   heardAtRest(member: ReplicaId, atMs: TimeMs): void {
-    heardAtRest(this.#s, member, atMs);
+    recordQuiescedContact(this.#s, member, atMs);
   }
 
   pack(): boolean {
@@ -249,7 +249,7 @@ export class Raft implements RaftCore {
   /** Builds the status as one object literal without spreads. That is faster, and callers ask for the status often. */
   status(): RaftStatus {
     const s = this.#kept;
-    if (s.packed) return statusOfRow(s);
+    if (s.packed) return packedStatus(s);
     const { log } = s;
     const activeSinceMs = s.nowMs - s.config.electionTimeoutMs;
     const peers: PeerStatus[] = [];
@@ -295,6 +295,6 @@ export class Raft implements RaftCore {
   #advance(nowMs: TimeMs): void {
     const s = this.#s;
     if (nowMs > s.nowMs) s.nowMs = nowMs;
-    excuse(s);
+    extendTimeoutsAfterStall(s);
   }
 }

@@ -2,7 +2,7 @@
  * Pending ReadIndex requests; the rules are in readindex.ts. A leader has requests that wait for the next heartbeat
  * round, and rounds that wait for confirmation. Any other member has the requests that it forwarded to the leader.
  */
-import { NONE } from "../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 
@@ -20,7 +20,7 @@ export interface ReadRound {
 }
 
 export class ReadQueue {
-  waiting: readonly ReadRequest[] = NONE;
+  waiting: readonly ReadRequest[] = EMPTY_LIST;
   rounds: ReadRound[] = [];
   lastRound = 0;
   /** Number of requests in `rounds`. */
@@ -40,7 +40,7 @@ export class ReadQueue {
   /** Removes and returns the leader's requests, waiting or in a round. `forwarded` stays. */
   takeAll(): ReadRequest[] {
     const all = this.rounds.flatMap((r) => r.requests).concat(this.waiting);
-    this.waiting = NONE;
+    this.waiting = EMPTY_LIST;
     this.rounds = [];
     this.inRounds = 0;
     return all;

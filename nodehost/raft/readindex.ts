@@ -4,7 +4,7 @@
  * confirms all rounds ≤ r, because heartbeat r was sent after they had begun (P04). Other members ask the leader for
  * the read index and answer from their own state.
  */
-import { NONE, pushed } from "../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
 import { MessageType, type ReadIndexMessage, type ReadIndexRespMessage } from "../../shared/raft/message.js";
 import type { Index, RequestKey } from "../../shared/types/ids.js";
 import { READ_REQUESTS_MAX, READ_ROUNDS_MAX } from "./constants.js";
@@ -48,13 +48,13 @@ export function handleReadIndexResp(s: RaftState, m: ReadIndexRespMessage): void
   if (key === undefined || key.incarnation !== m.key.incarnation || key.replicaId !== m.key.replicaId) return;
   s.reads.forwarded.delete(key.sequence);
   if (m.index === 0) dropRead(s, key, "noLeader");
-  else s.out.readStates = pushed(s.out.readStates, { key, index: m.index });
+  else s.out.readStates = pushOrCreate(s.out.readStates, { key, index: m.index });
 }
 
 function addRequest(s: RaftState, request: ReadRequest): void {
   s.activeMs = s.nowMs;
   if (holdsLease(s)) answer(s, request, s.log.commit);
-  else if (s.reads.size < READ_REQUESTS_MAX) s.reads.waiting = pushed(s.reads.waiting, request);
+  else if (s.reads.size < READ_REQUESTS_MAX) s.reads.waiting = pushOrCreate(s.reads.waiting, request);
   else if (request.from === s.id) dropRead(s, request.key, "busy");
   else answer(s, request, 0);
 }
@@ -75,7 +75,7 @@ export function startReadRound(s: RaftState): void {
   if (!readRoundDue(s)) return;
   const { reads } = s;
   const requests = reads.waiting;
-  reads.waiting = NONE;
+  reads.waiting = EMPTY_LIST;
   reads.lastRound += 1;
   reads.rounds.push({ round: reads.lastRound, index: s.log.commit, requests });
   reads.inRounds += requests.length;
@@ -102,7 +102,7 @@ export function confirmRounds(s: RaftState): void {
 
 function answer(s: RaftState, request: ReadRequest, index: Index): void {
   if (request.from === s.id) {
-    s.out.readStates = pushed(s.out.readStates, { key: request.key, index });
+    s.out.readStates = pushOrCreate(s.out.readStates, { key: request.key, index });
     return;
   }
   const { shardId, id: from, term, lineage } = s;

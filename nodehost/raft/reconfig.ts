@@ -16,17 +16,17 @@ import type { RaftState } from "./state.js";
 /**
  * Returns the change to append, or undefined if the leader must refuse it. A new voter cannot be in contact before it
  * is a member. If the quorum would depend on the new voter, it first joins as a non-voting member, and is promoted when
- * it has caught up (`JOINING` in promotion.ts). A witness cannot join this way and is refused, with one exception: a
- * sole voter could never get a witness otherwise. In that case the proposer first probes the witness's host, and sets
- * `bootstrap` on the change if the host answers. That flag is cleared before the change is appended, because in the log
- * it would disable the checks when the change is applied.
+ * it has caught up (`JOINING_PROMOTION_POLICY` in promotion.ts). A witness cannot join this way and is refused, with
+ * one exception: a sole voter could never get a witness otherwise. In that case the proposer first probes the witness's
+ * host, and sets `bootstrap` on the change if the host answers. That flag is cleared before the change is appended,
+ * because in the log it would disable the checks when the change is applied.
  */
-export function safeChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
+export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
   if (change.kind === "addWitness" && change.bootstrap) {
     const unmarked = { ...change, bootstrap: false };
-    return s.voterIds.length === 1 ? unmarked : safeChange(s, unmarked);
+    return s.voterIds.length === 1 ? unmarked : toSafeConfigChange(s, unmarked);
   }
-  if (!wouldStrand(s, change)) return change;
+  if (!wouldLoseQuorum(s, change)) return change;
   if (change.kind !== "addVoter" || s.membership.nonVotings.has(change.replicaId)) return undefined;
   return { ...change, kind: "addNonVoting", bootstrap: true };
 }
@@ -38,13 +38,13 @@ export function isFirstWitness(membership: Membership, change: ConfigChange): bo
 }
 
 /** True if `change` would leave the shard without a reachable quorum. */
-export function wouldStrand(s: RaftState, change: ConfigChange): boolean {
+export function wouldLoseQuorum(s: RaftState, change: ConfigChange): boolean {
   const { kind, replicaId } = change;
   if (!s.config.strictReconfig) return false;
   const isMember = s.voterIds.includes(replicaId);
   if (kind === "remove" ? !isMember : !isAddition(s.membership, change)) return false;
   const others = isMember ? s.voterIds.filter((id) => id !== replicaId) : [...s.voterIds, replicaId];
-  const heard = others.filter((id) => id === s.id || isHeard(s, id));
+  const heard = others.filter((id) => id === s.id || isPeerReachable(s, id));
   // An empty `others` means the removal of the last voter, which is refused when the change is applied.
   return others.length > 0 && heard.length < quorumOf(others.length);
 }
@@ -69,7 +69,7 @@ function isAddition(membership: Membership, change: ConfigChange): boolean {
  * True if a member is reachable: it has acknowledged entries of this leader, and was in contact within an election
  * timeout.
  */
-export function isHeard(s: RaftState, id: number): boolean {
+export function isPeerReachable(s: RaftState, id: number): boolean {
   const peer = s.peers.get(id);
   return peer !== undefined && peer.match > 0 && s.nowMs - peer.contactMs <= s.config.electionTimeoutMs;
 }

@@ -5,7 +5,7 @@
  */
 
 import { defined } from "../../shared/assert.js";
-import { pushed } from "../../shared/lazy-list.js";
+import { pushOrCreate } from "../../shared/lazy-list.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import {
   type HeartbeatRespMessage,
@@ -16,12 +16,12 @@ import {
 import type { Index, Term } from "../../shared/types/ids.js";
 import { SNAPSHOT_WAIT_TIMEOUTS } from "./constants.js";
 import type { Progress } from "./progress.js";
-import { countRound, isPromoting } from "./promotion.js";
+import { advancePromotion, isPromoting } from "./promotion.js";
 import { quorumValue } from "./quorum.js";
 import { confirmRounds, sendHeartbeat } from "./readindex.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import { commitBound, lastFor } from "./witness.js";
+import { lastSendableIndex, maxCommitIndex } from "./witness.js";
 
 /**
  * Advances the commit index to the highest index that is durable on a quorum. Must be called when a match index, the
@@ -30,7 +30,7 @@ import { commitBound, lastFor } from "./witness.js";
 export function maybeCommit(s: RaftState): void {
   const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id ? s.log.durable : s.peer(id).match);
-  const index = Math.min(quorumValue(scratch), commitBound(s));
+  const index = Math.min(quorumValue(scratch), maxCommitIndex(s));
   if (index >= s.termStart && s.log.commitTo(index)) s.replicateDue = true;
 }
 
@@ -42,7 +42,7 @@ export function maybeCommit(s: RaftState): void {
  * because clients that were just answered usually propose again. It is not delayed during a membership change: a
  * removed member would no longer be a peer at the next output, and would not learn that its removal is committed.
  */
-export function feedPeers(s: RaftState): void {
+export function replicateToPeers(s: RaftState): void {
   const commitWaited = s.commitWaited || s.log.pendingConfigs.length > 0;
   s.replicateDue = false;
   if (s.cutOff) return;
@@ -60,7 +60,7 @@ function feed(s: RaftState, peer: Progress, commitWaited: boolean): void {
   }
   const { inflightMessagesMax, inflightBytesMax } = s.config;
   const { inflight } = peer;
-  const last = lastFor(s, peer);
+  const last = lastSendableIndex(s, peer);
   while (peer.next <= last && inflight.count < inflightMessagesMax && inflight.bytes < inflightBytesMax) {
     if (!sendReplicate(s, peer)) return;
   }
@@ -136,7 +136,7 @@ function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readon
 function collect(s: RaftState, peer: Progress): EntryBlock[] | undefined {
   const blocks: EntryBlock[] = [];
   const { log, config } = s;
-  const last = lastFor(s, peer);
+  const last = lastSendableIndex(s, peer);
   if (peer.next > last) return blocks;
   if (peer.next >= log.memoryFirst) {
     log.sliceInto(blocks, peer.next, last, config.replicateBytesMax);
@@ -174,7 +174,7 @@ function requestSnapshot(s: RaftState, peer: Progress): void {
     return;
   }
   peer.becomeSnapshot(snapshot.index, s.nowMs);
-  s.out.snapshotRequests = pushed(s.out.snapshotRequests, { to: peer.id, term: s.term, witness: peer.witness });
+  s.out.snapshotRequests = pushOrCreate(s.out.snapshotRequests, { to: peer.id, term: s.term, witness: peer.witness });
 }
 
 /**
@@ -217,7 +217,7 @@ function isInTouch(s: RaftState, peer: Progress): boolean {
  * lost. Before that the peer is probably only slow, and asking again would add to its load.
  */
 function seemsLost(s: RaftState, peer: Progress): boolean {
-  return peer.match < lastFor(s, peer) && s.nowMs - peer.entriesSentMs >= 2 * peer.answerMs;
+  return peer.match < lastSendableIndex(s, peer) && s.nowMs - peer.entriesSentMs >= 2 * peer.answerMs;
 }
 
 /** True if the leader was in contact with a quorum, itself included, within an election timeout (P20). */
@@ -243,7 +243,7 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
     peer.confirmedRound = m.round;
     confirmRounds(s);
   }
-  countRound(s, peer);
+  advancePromotion(s, peer);
 }
 
 function heard(s: RaftState, peer: Progress): void {
@@ -277,14 +277,19 @@ export function handleReplicateResp(s: RaftState, m: ReplicateRespMessage): void
   if (m.rejected) onRejected(s, peer, m);
   else if (m.index > s.log.last) s.counters.contradictory += 1;
   else onAccepted(s, peer, m);
-  countRound(s, peer);
+  advancePromotion(s, peer);
 }
 
 function onAccepted(s: RaftState, peer: Progress, { index, hintIndex }: ReplicateRespMessage): void {
   if (index < peer.match) {
     // The acknowledged index is below the match index. Either the response is late, or the peer has restarted and must
     // check that its log matches before it can advance its commit index. An empty Replicate lets it run that check.
-    if (peer.state === "replicate" && peer.next > lastFor(s, peer) && peer.inflight.count === 0 && peer.verifyCredit) {
+    if (
+      peer.state === "replicate" &&
+      peer.next > lastSendableIndex(s, peer) &&
+      peer.inflight.count === 0 &&
+      peer.verifyCredit
+    ) {
       peer.verifyCredit = false;
       peer.emptyDue = true;
       s.replicateDue = true;
@@ -313,7 +318,7 @@ function continues(s: RaftState, peer: Progress, index: Index): boolean {
 function onRejected(s: RaftState, peer: Progress, m: ReplicateRespMessage): void {
   if (peer.state === "snapshot" || m.index <= peer.match || m.index >= peer.next) return;
   if (peer.state === "probe" && m.index !== peer.next - 1) return;
-  const hint = commonIndex(s, Math.min(m.hintIndex, m.index - 1), m.hintTerm);
+  const hint = findConflictByTerm(s, Math.min(m.hintIndex, m.index - 1), m.hintTerm);
   peer.becomeProbe(hint + 1);
   s.replicateDue = true;
 }
@@ -322,7 +327,7 @@ function onRejected(s: RaftState, peer: Progress, m: ReplicateRespMessage): void
  * Largest index ≤ `index` whose term in this log is ≤ `term`. The two logs cannot match above it, so each round trip
  * skips at least one conflicting term.
  */
-export function commonIndex(s: RaftState, index: Index, term: Term): Index {
+export function findConflictByTerm(s: RaftState, index: Index, term: Term): Index {
   const inMemory = s.log.findTermAtMost(index, term);
   if (inMemory !== undefined) return inMemory;
   let low = s.log.first - 1;

@@ -4,22 +4,22 @@
  */
 
 import { LazyMap } from "../../shared/lazy-map.js";
-import { EntryType, singleBody } from "../../shared/raft/block.js";
+import { EntryType, singleEntryBody } from "../../shared/raft/block.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
-import { appendOwn } from "./append.js";
+import { appendLeaderEntry } from "./append.js";
 import { AVOID_LEADERSHIP_TIMEOUTS, COUNTER_MAX } from "./constants.js";
 import { Progress } from "./progress.js";
 import { abandonPromotions, recheckPromotions } from "./promotion.js";
 import { abandonForwardedReads, abandonLeaderReads } from "./readindex.js";
-import { abandonWaiting } from "./send.js";
+import { dropDeferredMessages } from "./send.js";
 import type { RaftState } from "./state.js";
-import { expectSuccessor, isTransferring, leaderKnown } from "./transfer.js";
+import { endTransferOnNewLeader, expectSuccessor, isTransferring } from "./transfer.js";
 
 /**
  * Sets the election deadline to a random time between T and 2T from now, later for a replica that avoids leadership
  * (`avoidsLeadership`).
  */
-export function armElection(s: RaftState, extraMs = 0): void {
+export function resetElectionTimer(s: RaftState, extraMs = 0): void {
   const timeoutMs = s.config.electionTimeoutMs;
   const behindMs = s.avoidsLeadership ? AVOID_LEADERSHIP_TIMEOUTS * timeoutMs : 0;
   s.electionDeadlineMs = s.nowMs + extraMs + behindMs + timeoutMs + s.random() * timeoutMs;
@@ -30,7 +30,7 @@ export function armElection(s: RaftState, extraMs = 0): void {
  * heartbeat before the retry. Waiting a whole election timeout might never succeed, because a member without pre-vote
  * that cannot win may raise the term more often than that (P17).
  */
-export function armNextCampaign(s: RaftState): void {
+export function scheduleCampaignRetry(s: RaftState): void {
   s.electionDeadlineMs = s.nowMs + s.config.heartbeatIntervalMs * (1 + s.random());
 }
 
@@ -41,7 +41,7 @@ function setTerm(s: RaftState, term: Term, vote: ReplicaId): void {
   s.verified = 0;
   s.ackOwed = false;
   s.ackedIndex = 0;
-  abandonWaiting(s);
+  dropDeferredMessages(s);
   setLeader(s, 0);
 }
 
@@ -52,7 +52,7 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
   abandonForwardedReads(s);
   if (leaderId === 0) s.leaderlessSinceMs = s.nowMs;
   else s.answeredMs.clear();
-  if (leaderId !== 0) leaderKnown(s);
+  if (leaderId !== 0) endTransferOnNewLeader(s);
   if (leaderId !== 0 && s.blockedReason?.kind === "logAhead") s.blockedReason = undefined;
 }
 
@@ -63,7 +63,7 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
 export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): void {
   const wasTransferring = isTransferring(s);
   if (s.role === "leader") leaveLeadership(s);
-  if (s.role !== "follower") armElection(s);
+  if (s.role !== "follower") resetElectionTimer(s);
   s.quiesced = false;
   s.role = "follower";
   if (term > s.term) setTerm(s, term, 0);
@@ -76,14 +76,14 @@ export function becomePreCandidate(s: RaftState): void {
   s.role = "preCandidate";
   setLeader(s, 0);
   s.votes.clear();
-  armElection(s);
+  resetElectionTimer(s);
 }
 
 export function becomeCandidate(s: RaftState): void {
   setTerm(s, s.term + 1, s.id);
   s.role = "candidate";
   s.votes.clear();
-  armElection(s);
+  resetElectionTimer(s);
 }
 
 /**
@@ -103,7 +103,10 @@ export function becomeLeader(s: RaftState): void {
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
   s.contactSinceMs = s.nowMs;
   s.termStart = s.log.last + 1;
-  appendOwn(s, singleBody(EntryType.Noop, { replicaId: 0, incarnation: 0, sequence: 0 }, new Uint8Array(0)));
+  appendLeaderEntry(
+    s,
+    singleEntryBody(EntryType.Noop, { replicaId: 0, incarnation: 0, sequence: 0 }, new Uint8Array(0)),
+  );
   recheckPromotions(s);
 }
 
@@ -133,7 +136,7 @@ export function giveVote(s: RaftState, candidate: ReplicaId): void {
   if (s.role !== "follower") becomeFollower(s, s.term, 0);
   s.vote = candidate;
   s.owedVote = candidate;
-  armElection(s);
+  resetElectionTimer(s);
 }
 
 /**

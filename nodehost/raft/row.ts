@@ -1,11 +1,11 @@
 /**
- * Packs the Raft state of a quiesced replica into one flat object, a `RaftRow`, which needs less memory than
+ * Packs the Raft state of a quiesced replica into one flat object, a `PackedRaftState`, which needs less memory than
  * `RaftState` with its log and queues.
  *
  * Invariant (R33): packing changes no behaviour. Each field of `RaftState` is either stored in the packed state, or has
  * its initial value whenever `canPack` is true, or is a time that `wake` resets.
  */
-import { NONE } from "../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import { leaseUntilMs } from "./lease.js";
@@ -17,7 +17,7 @@ import type { Progress } from "./progress.js";
 import { RaftState, type SeenSequences } from "./state.js";
 import type { RaftStatus } from "./types.js";
 
-/** The fields that `RaftState` and its packed form, `RaftRow`, have in common. */
+/** The fields that `RaftState` and its packed form, `PackedRaftState`, have in common. */
 type Copied = Pick<
   RaftState,
   | "config"
@@ -53,7 +53,7 @@ type Copied = Pick<
   | "blockedReason"
 >;
 
-export interface RaftRow extends Readonly<Copied> {
+export interface PackedRaftState extends Readonly<Copied> {
   readonly packed: true;
   readonly first: Index;
   readonly precedingTerm: Term;
@@ -76,7 +76,7 @@ export function canPack(s: RaftState): boolean {
   return s.removed === undefined && s.promotions.size === 0 && s.joining.size === 0 && !isMemoryLimited(s);
 }
 
-export function pack(s: RaftState): RaftRow {
+export function pack(s: RaftState): PackedRaftState {
   const { log } = s;
   // One literal without spreads, so that V8 stores all fields in the object itself.
   return {
@@ -118,18 +118,18 @@ export function pack(s: RaftState): RaftRow {
     lastTerm: log.lastTerm,
     lastReadRound: s.reads.lastRound,
     leaseUntilMs: leaseUntilMs(s),
-    peers: s.peers.size === 0 ? NONE : [...s.peers.values()],
+    peers: s.peers.size === 0 ? EMPTY_LIST : [...s.peers.values()],
     forwardedSeen: s.forwardedSeen.size === 0 ? undefined : s.forwardedSeen,
     leaseAsked: s.leaseAsked.size === 0 ? undefined : s.leaseAsked,
   };
 }
 
-export function unpack(row: RaftRow): RaftState {
+export function unpack(row: PackedRaftState): RaftState {
   const { config, reader, random, lostMs, crc32, nowMs, term, vote, membership, snapshot } = row;
   const { first, precedingTerm, last, lastTerm } = row;
   const position = { first, precedingTerm, last, applied: last, commit: last };
   const { cacheBytesMax } = config;
-  const log = new RaftLog({ ...position, blocks: NONE, blocksPrecedingTerm: lastTerm, cacheBytesMax });
+  const log = new RaftLog({ ...position, blocks: EMPTY_LIST, blocksPrecedingTerm: lastTerm, cacheBytesMax });
   const start = { hardState: { term, vote, commit: row.handedCommit }, membership, snapshot };
   const s = new RaftState({ config, reader, random, lostMs, crc32, nowMs, start }, log);
   deriveFromMembership(s);
@@ -165,7 +165,7 @@ export function unpack(row: RaftRow): RaftState {
  * Returns the status of a packed replica without unpacking it, because every report to the masters asks for the status
  * of every replica.
  */
-export function statusOfRow(row: RaftRow): RaftStatus {
+export function packedStatus(row: PackedRaftState): RaftStatus {
   const { last } = row;
   return {
     shardId: row.config.shardId,
@@ -189,6 +189,6 @@ export function statusOfRow(row: RaftRow): RaftStatus {
     memoryLimited: false,
     leaseUntilMs: row.leaseUntilMs,
     peers: row.peers.map((peer) => peer.status(true)),
-    promotions: NONE,
+    promotions: EMPTY_LIST,
   };
 }

@@ -3,7 +3,7 @@
  * durable, because otherwise a crash could make this replica forget a term that it has announced (R9). Pre-votes,
  * granted pre-votes, CommitNews and removal notices state nothing about the sender's term and do not wait.
  */
-import { NONE, pushed } from "../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import { WAITING_MESSAGES_MAX } from "./constants.js";
@@ -11,8 +11,8 @@ import type { RaftState } from "./state.js";
 import type { DropReason } from "./types.js";
 
 export function send(s: RaftState, message: Message): void {
-  if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushed(s.out.messages, message);
-  else if (s.out.waiting.length < WAITING_MESSAGES_MAX) s.out.waiting = pushed(s.out.waiting, message);
+  if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushOrCreate(s.out.messages, message);
+  else if (s.out.waiting.length < WAITING_MESSAGES_MAX) s.out.waiting = pushOrCreate(s.out.waiting, message);
   else abandonMessage(s, message, "busy");
 }
 
@@ -31,18 +31,18 @@ function claimsTerm(message: Message): boolean {
 }
 
 /** Sends the messages that waited for the current term to become durable. */
-export function releaseWaiting(s: RaftState): void {
+export function sendDeferredMessages(s: RaftState): void {
   if (s.out.waiting.length === 0) return;
   const waiting = s.out.waiting;
-  s.out.waiting = NONE;
+  s.out.waiting = EMPTY_LIST;
   s.out.messages = [...s.out.messages, ...waiting];
 }
 
 /** Discards the waiting messages of a term that ended before it was durable. */
-export function abandonWaiting(s: RaftState): void {
+export function dropDeferredMessages(s: RaftState): void {
   if (s.out.waiting.length === 0) return;
   const waiting = s.out.waiting;
-  s.out.waiting = NONE;
+  s.out.waiting = EMPTY_LIST;
   for (const message of waiting) abandonMessage(s, message, "leaderChanged");
 }
 
@@ -52,11 +52,11 @@ function abandonMessage(s: RaftState, message: Message, reason: DropReason): voi
 }
 
 export function dropProposal(s: RaftState, firstKey: RequestKey, count: number, reason: DropReason): void {
-  s.out.dropped = pushed(s.out.dropped, { kind: "propose", firstKey, count, reason });
+  s.out.dropped = pushOrCreate(s.out.dropped, { kind: "propose", firstKey, count, reason });
 }
 
 export function dropRead(s: RaftState, key: RequestKey, reason: DropReason): void {
-  s.out.dropped = pushed(s.out.dropped, { kind: "readIndex", firstKey: key, count: 1, reason });
+  s.out.dropped = pushOrCreate(s.out.dropped, { kind: "readIndex", firstKey: key, count: 1, reason });
 }
 
 export function sendHeartbeatResp(s: RaftState, to: ReplicaId, round: number): void {

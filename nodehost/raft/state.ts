@@ -5,7 +5,7 @@
 
 import { assert, defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { NONE } from "../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
@@ -20,8 +20,8 @@ import type {
   Counters,
   Dropped,
   LogReader,
-  PromotionEnd,
   PromotionPolicy,
+  PromotionResult,
   RaftConfig,
   RaftDeps,
   RaftRole,
@@ -41,7 +41,7 @@ export interface OutputBuffer {
   snapshotRequests: readonly SnapshotRequest[];
   restore: SnapshotMeta | undefined;
   transfer: TransferResult | undefined;
-  promotions: readonly PromotionEnd[];
+  promotions: readonly PromotionResult[];
 }
 
 /** Highest request sequence received from each member, and the process incarnation it belongs to. */
@@ -65,7 +65,10 @@ export interface Promotion {
   readonly deadlineMs: TimeMs;
   roundEnd: Index;
   roundSinceMs: TimeMs;
-  /** The number of consecutive catch-up rounds that the member finished in time (see `countRound` in promotion.ts). */
+  /**
+   * The number of consecutive catch-up rounds that the member finished in time (see `advancePromotion` in
+   * promotion.ts).
+   */
   goodRounds: number;
   /** Log index of the membership change that promotes the member; 0 until it is appended. */
   appendedAt: Index;
@@ -77,7 +80,7 @@ export interface Promotion {
 type StateDeps = Omit<RaftDeps, "start"> & { readonly start: Pick<RaftStart, "hardState" | "membership" | "snapshot"> };
 
 export class RaftState {
-  /** Distinguishes `RaftState` from `RaftRow`. Packing (row.ts) must account for every field below. */
+  /** Distinguishes `RaftState` from `PackedRaftState`. Packing (row.ts) must account for every field below. */
   readonly packed = false;
   /** Only `reconfigure` replaces it. */
   config: RaftConfig;
@@ -229,14 +232,14 @@ export class RaftState {
   reportedRemoved: "removed" | "superseded" | undefined;
   readonly noticesSentMs = new LazyMap<ReplicaId, TimeMs>();
   readonly out: OutputBuffer = {
-    messages: NONE,
-    waiting: NONE,
-    readStates: NONE,
-    dropped: NONE,
-    snapshotRequests: NONE,
+    messages: EMPTY_LIST,
+    waiting: EMPTY_LIST,
+    readStates: EMPTY_LIST,
+    dropped: EMPTY_LIST,
+    snapshotRequests: EMPTY_LIST,
     restore: undefined,
     transfer: undefined,
-    promotions: NONE,
+    promotions: EMPTY_LIST,
   };
 
   constructor(deps: StateDeps, log: RaftLog) {

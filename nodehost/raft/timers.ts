@@ -3,14 +3,14 @@
  * all other members.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
-import { CUT_OFF_TIMEOUTS } from "./constants.js";
+import { ISOLATED_HEARTBEAT_TIMEOUTS } from "./constants.js";
 import { startElection } from "./election.js";
 import { askForLease } from "./lease.js";
 import { expirePromotions, promotionsEndMs } from "./promotion.js";
 import { hasQuorumContact, sendDueHeartbeats } from "./replication.js";
-import { armElection, becomeFollower, canCampaign } from "./roles.js";
+import { becomeFollower, canCampaign, resetElectionTimer } from "./roles.js";
 import type { RaftState } from "./state.js";
-import { askAgain, expireTransfer } from "./transfer.js";
+import { expireTransfer, resendTimeoutNow } from "./transfer.js";
 import type { TunableRaftConfig } from "./types.js";
 
 /** Time at which `tick` next has something to do. */
@@ -27,7 +27,7 @@ export function tick(s: RaftState): void {
   else if (canCampaign(s)) startElection(s);
   else {
     s.counters.campaignsSkipped += 1;
-    armElection(s);
+    resetElectionTimer(s);
   }
 }
 
@@ -42,20 +42,20 @@ function leaderTick(s: RaftState): void {
   }
   // Without check-quorum the leader does not step down. It then sends heartbeats so rarely that the followers which
   // still receive them can elect another leader between two heartbeats (P17).
-  const intervalMs = s.cutOff ? CUT_OFF_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
+  const intervalMs = s.cutOff ? ISOLATED_HEARTBEAT_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time: a tick is handled slightly late, and the next heartbeat
   // would then be due just after the next tick and miss it.
   s.heartbeatDueMs = Math.max(s.heartbeatDueMs + intervalMs, s.nowMs);
   sendDueHeartbeats(s);
   askForLease(s);
-  askAgain(s);
+  resendTimeoutNow(s);
 }
 
 /** Gives up leadership, and delays this replica's next campaign so that another member can win. */
 export function stepDown(s: RaftState): void {
   if (s.role === "follower") return;
   becomeFollower(s, s.term, 0);
-  armElection(s, 2 * s.config.electionTimeoutMs);
+  resetElectionTimer(s, 2 * s.config.electionTimeoutMs);
 }
 
 /**
@@ -65,7 +65,7 @@ export function stepDown(s: RaftState): void {
  */
 export function avoidLeadership(s: RaftState, on: boolean): void {
   s.avoidsLeadership = on;
-  if (s.role !== "leader" && !s.quiesced) armElection(s);
+  if (s.role !== "leader" && !s.quiesced) resetElectionTimer(s);
 }
 
 /** Applies new settings, also to the timers that are already running. */
@@ -73,7 +73,7 @@ export function reconfigure(s: RaftState, config: TunableRaftConfig): void {
   s.config = { ...s.config, ...config };
   s.activeMs = s.nowMs;
   if (s.role === "leader") s.heartbeatDueMs = Math.min(s.heartbeatDueMs, s.nowMs + config.heartbeatIntervalMs);
-  else if (!s.quiesced) armElection(s);
+  else if (!s.quiesced) resetElectionTimer(s);
 }
 
 /**
@@ -82,7 +82,7 @@ export function reconfigure(s: RaftState, config: TunableRaftConfig): void {
  * then campaign, and the leaders on it step down, before they have read the responses. Leases and heartbeats are not
  * extended.
  */
-export function excuse(s: RaftState): void {
+export function extendTimeoutsAfterStall(s: RaftState): void {
   const lostMs = s.lostMs();
   const byMs = lostMs - s.excusedMs;
   if (byMs === 0) return;

@@ -41,14 +41,14 @@ export function isTransferring(s: RaftState): boolean {
 }
 
 /** True if TimeoutNow can be sent to the target. */
-export function askDue(s: RaftState): boolean {
+export function isTimeoutNowDue(s: RaftState): boolean {
   const { transfer } = s;
   if (transfer === undefined || transfer.asked || s.role !== "leader") return false;
   return s.log.pendingConfigs.length === 0 && s.peers.get(transfer.target)?.match === s.log.last;
 }
 
-export function askTarget(s: RaftState): void {
-  if (s.transfer === undefined || !askDue(s)) return;
+export function sendTimeoutNowIfDue(s: RaftState): void {
+  if (s.transfer === undefined || !isTimeoutNowDue(s)) return;
   s.transfer.asked = true;
   s.leaseBarred = true;
   sendTimeoutNow(s, s.transfer.target);
@@ -58,7 +58,7 @@ export function askTarget(s: RaftState): void {
  * Repeats TimeoutNow with every heartbeat, because the message may be lost or the target not ready. A target that
  * already campaigns ignores it.
  */
-export function askAgain(s: RaftState): void {
+export function resendTimeoutNow(s: RaftState): void {
   if (s.transfer?.asked === true && s.role === "leader") sendTimeoutNow(s, s.transfer.target);
 }
 
@@ -73,7 +73,7 @@ export function expireTransfer(s: RaftState): void {
 }
 
 /** Aborts the transfer if the target is no longer a voter. */
-export function recheckTarget(s: RaftState): void {
+export function abortTransferIfTargetRemoved(s: RaftState): void {
   if (s.transfer !== undefined && !s.membership.voters.has(s.transfer.target)) abort(s, s.transfer, "targetRemoved");
 }
 
@@ -85,7 +85,7 @@ export function expectSuccessor(s: RaftState): void {
 }
 
 /** Ends the transfer, because a leader is known: this replica again, or another one. */
-export function leaderKnown(s: RaftState): void {
+export function endTransferOnNewLeader(s: RaftState): void {
   s.successorDueMs = Number.NEGATIVE_INFINITY;
   if (s.transfer === undefined) return;
   if (s.leaderId === s.id) abort(s, s.transfer, "leadsAgain");

@@ -200,7 +200,7 @@ export interface TransferResult {
 export type PromotionRefusal = "notLeader" | "notNonVoting" | "busy";
 
 /** Result of a promotion that this leader began. */
-export interface PromotionEnd {
+export interface PromotionResult {
   readonly replicaId: ReplicaId;
   /**
    * undefined: the member is a voter. memberChanged: the member was removed. refused: the state machine refused the
@@ -240,7 +240,7 @@ export interface Output {
   /** Result of a leadership transfer, reported exactly once unless this replica stops earlier. */
   readonly transfer: TransferResult | undefined;
   /** Results of promotions, each reported once. */
-  readonly promotions: readonly PromotionEnd[];
+  readonly promotions: readonly PromotionResult[];
   /**
    * This replica was removed from the membership, or was superseded when the shard was recovered from a lost quorum.
    * The caller must stop the replica.
@@ -254,7 +254,7 @@ export interface Output {
  * - `heard`: it has responded, but does not monitor this host.
  * - `silent`: it has not responded.
  */
-export type MemberHost = "watching" | "heard" | "silent";
+export type MemberHostLiveness = "watching" | "heard" | "silent";
 
 export interface PeerStatus {
   readonly replicaId: ReplicaId;
@@ -443,7 +443,7 @@ export interface RaftCore {
    * Quiesces the shard of a leader that has been idle for long enough, if its state allows that. Returns true on
    * success. See quiesce.ts for `hostOf`.
    */
-  quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHost): boolean;
+  quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean;
   /** Ends quiescence, even if other members may still be quiesced. Does nothing to a replica that is not quiesced. */
   wake(nowMs: TimeMs): void;
   /** The leader's host has failed: a quiesced replica starts or awaits an election. */

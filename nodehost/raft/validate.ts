@@ -21,7 +21,7 @@ function inRange(value: number): boolean {
 }
 
 /** True if the message is for this replica and all its numbers are in range. */
-export function isPlausible(s: RaftState, m: Message): boolean {
+export function isWellFormedMessage(s: RaftState, m: Message): boolean {
   if (m.shardId !== s.shardId || m.to !== s.id || m.from === s.id) return false;
   if (!isSafeUint(m.from) || m.from === 0 || !inRange(m.term) || !inRange(m.lineage)) return false;
   switch (m.type) {
@@ -87,13 +87,13 @@ function isPlausibleSnapshot(s: RaftState, meta: SnapshotMeta, term: number): bo
 }
 
 /** False if the blocks contain a membership change that cannot be decoded, because it could never be applied. */
-export function configsReadable(blocks: readonly EntryBlock[]): boolean {
-  for (const block of blocks) if (block.hasConfigChange && configsOf(block) === undefined) return false;
+export function canDecodeConfigChanges(blocks: readonly EntryBlock[]): boolean {
+  for (const block of blocks) if (block.hasConfigChange && decodeBlockConfigChanges(block) === undefined) return false;
   return true;
 }
 
 /** Membership changes in the block; undefined if one cannot be decoded. */
-export function configsOf(block: EntryBlock): ConfigChange[] | undefined {
+export function decodeBlockConfigChanges(block: EntryBlock): ConfigChange[] | undefined {
   const changes: ConfigChange[] = [];
   try {
     for (const entry of entriesOf(block)) {

@@ -3,7 +3,7 @@
  * guarantee that any voter can become the next leader. Without these rules a shard could be blocked forever.
  */
 import type { Index } from "../../shared/types/ids.js";
-import { ownRemovalAt } from "./leaving.js";
+import { pendingSelfRemovalIndex } from "./leaving.js";
 import type { Progress } from "./progress.js";
 import type { RaftState } from "./state.js";
 
@@ -12,7 +12,7 @@ import type { RaftState } from "./state.js";
  * never has an entry that is on no voter's disk. Otherwise a crash of the leader could leave the witness ahead of all
  * voters, and it would refuse its vote to each of them. Witnesses could also commit entries that no voter has.
  */
-export function lastFor(s: RaftState, peer: Progress): Index {
+export function lastSendableIndex(s: RaftState, peer: Progress): Index {
   return peer.witness ? s.log.durable : s.log.last;
 }
 
@@ -21,8 +21,8 @@ export function lastFor(s: RaftState, peer: Progress): Index {
  * voter has its whole log. Otherwise entries that only the leader and a witness have would be lost with the leader. The
  * log does not grow in the meantime.
  */
-export function commitBound(s: RaftState): Index {
-  const removalAt = s.membership.witnesses.size === 0 ? 0 : ownRemovalAt(s);
+export function maxCommitIndex(s: RaftState): Index {
+  const removalAt = s.membership.witnesses.size === 0 ? 0 : pendingSelfRemovalIndex(s);
   if (removalAt === 0) return Number.POSITIVE_INFINITY;
   for (const peer of s.peers.values()) {
     if (s.membership.voters.has(peer.id) && peer.match === s.log.last) return Number.POSITIVE_INFINITY;

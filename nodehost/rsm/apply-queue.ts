@@ -11,7 +11,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import type { Entry, EntryBlock, EntryCursor } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
-import { plainCursor } from "./snappy.js";
+import { decompressedEntryCursor } from "./snappy.js";
 
 /** Consumed blocks are removed from the array in bulk, to save copies. */
 const CONSUMED_BLOCKS_MAX = 64;
@@ -131,7 +131,7 @@ export class ApplyQueue {
     }
     try {
       // The checksum covers the stored bytes; expanding a compressed block checks its content.
-      return plainCursor(block);
+      return decompressedEntryCursor(block);
     } catch (error) {
       this.#damage = { index: block.first, message: `block cannot be expanded: ${errorText(error)}` };
       return undefined;

@@ -30,11 +30,11 @@ import { isDamage } from "./damage.js";
 import { isDiskFullError } from "./disk-full.js";
 import { DiskProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
-import { callReporting } from "./machine-errors.js";
+import { callAndReportErrors } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
 import { copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
 import { SessionTable } from "./sessions.js";
-import { isStateMark, StateChecks } from "./state-checks.js";
+import { isStateHashEntry, StateHashHistory } from "./state-checks.js";
 import type { Result, SmEntry, StateMachine } from "./state-machine.js";
 import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
 
@@ -51,7 +51,7 @@ export class Applier {
   readonly sessions: SessionTable;
   /** Progress of an on-disk state machine; undefined for other kinds. */
   readonly disk: DiskProgress | undefined;
-  readonly checks = new StateChecks();
+  readonly checks = new StateHashHistory();
   /** True if an update has found the disk full. The replica must then be restarted. */
   lacksRoom = false;
   /** True if an update has found damaged data. The state machine's memory may then hold part of a batch. */
@@ -372,7 +372,7 @@ export class Applier {
     this.#queue.take();
     if (entry.index === this.disk?.held) throw this.#failForOtherLog(entry.index);
     if (entry.type !== EntryType.ConfigChange) {
-      const hashing = isStateMark(entry) ? this.#hashAtMark(entry.index) : undefined;
+      const hashing = isStateHashEntry(entry) ? this.#hashAtMark(entry.index) : undefined;
       if (hashing === undefined) this.#skip(entry);
       return hashing?.then(() => {
         this.#updating = undefined;
@@ -397,7 +397,7 @@ export class Applier {
     const { machine: owned, slicer, sink } = this.#options;
     const machine: Pick<StateMachine, "getHash"> & Partial<HashedInSteps> = owned.machine;
     const call = () => machine[HASH_IN_STEPS]?.(() => slicer?.nextStep(priority)) ?? machine.getHash?.();
-    return callReporting(sink, "getHash", call);
+    return callAndReportErrors(sink, "getHash", call);
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Creates and validates the state machine of one replica, and returns it together with its kind. */
 import { OpError } from "../../shared/errors.js";
 import type { App, MachinePlace } from "./state-machine.js";
-import type { Machine } from "./types.js";
+import type { StateMachineWithKind } from "./types.js";
 
 const METHODS = {
   memory: ["update", "lookup", "saveSnapshot", "recoverFromSnapshot", "close"],
@@ -12,7 +12,7 @@ const METHODS = {
 const KINDS_BY_METHODS = ["onDisk", "concurrent", "memory"] as const;
 
 /** Names of the methods that `kind` requires and `machine` lacks. */
-export function missingMethods(kind: Machine["kind"], machine: unknown): readonly string[] {
+export function missingMethods(kind: StateMachineWithKind["kind"], machine: unknown): readonly string[] {
   return METHODS[kind].filter((method) => !hasMethod(machine, method));
 }
 
@@ -21,7 +21,7 @@ export function missingMethods(kind: Machine["kind"], machine: unknown): readonl
  * mismatch only returns a warning, because the state machine runs until the missing method is needed, which never
  * happens in some programs.
  */
-export function checkMachine({ kind, machine }: Machine): string | undefined {
+export function checkStateMachineMethods({ kind, machine }: StateMachineWithKind): string | undefined {
   const missing = missingMethods(kind, machine).filter(
     (method) => !(kind === "memory" && method === "update" && hasMethod(machine, "updateBatch")),
   );
@@ -39,11 +39,11 @@ function hasMethod(machine: unknown, method: string): boolean {
 }
 
 /** Calls the app's factory. `place` has the data directory, which only on-disk state machines use. */
-export async function createMachine(
+export async function createAppStateMachine(
   app: App,
   replica: { readonly shardId: number; readonly replicaId: number },
   place: MachinePlace,
-): Promise<Machine> {
+): Promise<StateMachineWithKind> {
   const { shardId, replicaId } = replica;
   switch (app.kind) {
     case "memory":

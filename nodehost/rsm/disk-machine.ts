@@ -8,14 +8,14 @@
 import { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
-import { checkOpened, type DiskProgress } from "./disk-progress.js";
+import { checkOpenedIndex, type DiskProgress } from "./disk-progress.js";
 import type { GuardedSource } from "./guarded-source.js";
-import { openedProblem } from "./results.js";
+import { openResultProblem } from "./results.js";
 import type { DiskSnapshot } from "./snapshot-format.js";
 import type { OnDiskStateMachine } from "./state-machine.js";
-import type { FoundState, SnapshotStore } from "./types.js";
+import type { LogStateAtStart, SnapshotStore } from "./types.js";
 
-export class DiskMachine {
+export class OnDiskStateMachineManager {
   readonly #machine: OnDiskStateMachine;
   readonly #progress: DiskProgress;
   readonly #store: SnapshotStore;
@@ -31,15 +31,15 @@ export class DiskMachine {
    * Opens the state machine. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_APP_INVALID, or the state
    * machine's own error.
    */
-  async open(found: FoundState, signal: AbortSignal): Promise<void> {
+  async open(found: LogStateAtStart, signal: AbortSignal): Promise<void> {
     const { snapshot, last } = found;
     const described = snapshot === undefined ? undefined : await this.#describe(snapshot);
     const index = await this.#machine.open(signal);
-    const problem = openedProblem(index);
+    const problem = openResultProblem(index);
     if (problem !== undefined) throw new OpError("DL_ERR_APP_INVALID", problem);
     const recorded =
       snapshot === undefined || described === undefined ? undefined : { ...described, index: snapshot.index };
-    checkOpened(index, { last, snapshot: recorded });
+    checkOpenedIndex(index, { last, snapshot: recorded });
     this.#progress.opened(index);
   }
 

@@ -74,7 +74,7 @@ export class DiskProgress {
  * state machine and the log do not belong together, so neither can be trusted. A state machine that is behind a
  * snapshot with a payload passes the check, because it is then recovered from that snapshot.
  */
-export function checkOpened(index: Index, found: LogAtOpen): void {
+export function checkOpenedIndex(index: Index, found: LogAtOpen): void {
   const { last, snapshot } = found;
   if (!Number.isSafeInteger(index) || index < 0) {
     throw new OpError("DL_ERR_MACHINE_AHEAD", `open returned ${String(index)}, expected a log index`);

@@ -1,17 +1,17 @@
 /** Public API of nodehost/rsm: the state machine manager, state machine types, snapshots and the conformance check. */
 
 export type { Compression } from "../../shared/types/replica-config.js";
-export { checkMachine, createMachine, missingMethods } from "./create-machine.js";
+export { checkStateMachineMethods, createAppStateMachine, missingMethods } from "./create-machine.js";
 export { type Damage, isDamage } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
-export { applyConfigChange, kindRefusal } from "./members.js";
+export { applyConfigChange, witnessRoleChangeRefusal } from "./members.js";
 export { copyIfBytes, copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
 export { Rsm } from "./rsm.js";
-export { compress, isCompression, plainEntriesOf, uncompress } from "./snappy.js";
+export { compress, decompressedEntriesOf, isCompression, uncompress } from "./snappy.js";
 export { readChunks } from "./snapshot-file.js";
 export { SnapshotReader } from "./snapshot-reader.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
-export { STATE_MARK, type StateAt } from "./state-checks.js";
+export { STATE_HASH_COMMAND, type StateAt } from "./state-checks.js";
 export type {
   App,
   ConcurrentStateMachine,
@@ -32,11 +32,11 @@ export type {
 } from "./state-machine.js";
 export { readSnapshotHeader } from "./stored-snapshot.js";
 export {
-  type Machine,
   MachineFailure,
   MachineLost,
   type ReplicaStateMachine,
   type RsmSink,
   type SnapshotStore,
+  type StateMachineWithKind,
 } from "./types.js";
 export { WitnessRsm, witnessError } from "./witness.js";

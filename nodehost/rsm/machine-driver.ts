@@ -10,9 +10,9 @@ import { stackOf } from "../../shared/text/thrown.js";
 import { copyResult, resultProblem, resultsProblem } from "./results.js";
 import { externalFileName, FileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";
-import type { Machine } from "./types.js";
+import type { StateMachineWithKind } from "./types.js";
 
-export const NEVER: AbortSignal = new AbortController().signal;
+export const NEVER_ABORTED_SIGNAL: AbortSignal = new AbortController().signal;
 /**
  * Only the start of a snapshot is fed in tiny chunks. That splits every kind of field, without making a state machine
  * that writes each chunk to a file take minutes. The size of later chunks is a prime, so that they split records
@@ -35,7 +35,7 @@ export interface KitDisk {
 }
 
 /** Data that a state machine saved: the bytes, and copies of the files that it added. */
-export interface Saved {
+export interface SavedTestSnapshot {
   readonly bytes: Uint8Array;
   readonly files: readonly SnapshotFileInfo[];
 }
@@ -71,8 +71,8 @@ export class SavedFiles implements SnapshotFiles {
   }
 }
 
-export class MachineDriver {
-  readonly machine: Machine;
+export class StateMachineTestDriver {
+  readonly machine: StateMachineWithKind;
   readonly found: string[] = [];
   /** The places where `update` read the current time through `Date`. That is harmless if the time is only logged. */
   readonly dateReads = new Set<string>();
@@ -86,7 +86,7 @@ export class MachineDriver {
   /**
    * Each replica overwrites used commands with a different byte, so state machines that keep a view of `cmd` diverge.
    */
-  constructor(machine: Machine, commands: readonly Uint8Array[], replicaId: number) {
+  constructor(machine: StateMachineWithKind, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
     this.#commands = commands;
     // The filler byte is printable, so that the fillers of two replicas also differ as strings.
@@ -121,7 +121,9 @@ export class MachineDriver {
         texts.push(...(problem === undefined ? results.map(textOf) : entries.map(() => problem)));
       } catch (error) {
         this.hasFailed = true;
-        this.#note(`update of entry ${at + 1} threw: ${textWithLine(error)}. Refuse a command with a result`);
+        this.#note(
+          `update of entry ${at + 1} threw: ${errorTextWithSourceLine(error)}. Refuse a command with a result`,
+        );
         texts.push(...entries.map(() => `threw ${errorText(error)}`));
       }
       // `cmd` is valid during the call only: overwriting it exposes a state machine that keeps the view.
@@ -130,28 +132,28 @@ export class MachineDriver {
     return texts;
   }
 
-  async save(files: SavedFiles): Promise<Saved> {
+  async save(files: SavedFiles): Promise<SavedTestSnapshot> {
     const chunks: Uint8Array[] = [];
     const sink = {
       write: async (bytes: BytesInput) => {
-        chunks.push(copyOfWritten(bytes));
+        chunks.push(copySnapshotWrite(bytes));
         await Promise.resolve();
       },
     };
     const { kind, machine } = this.machine;
-    if (kind === "memory") await machine.saveSnapshot(sink, NEVER, files);
-    else await machine.saveSnapshot(machine.prepareSnapshot(), sink, NEVER, files);
+    if (kind === "memory") await machine.saveSnapshot(sink, NEVER_ABORTED_SIGNAL, files);
+    else await machine.saveSnapshot(machine.prepareSnapshot(), sink, NEVER_ABORTED_SIGNAL, files);
     return { bytes: concat(chunks), files: await files.list() };
   }
 
   /**
    * Restores saved data into the state machine. As in a real snapshot, the added files exist only during the recovery.
    */
-  async recover({ bytes, files }: Saved, chunkBytes: number, disk: KitDisk): Promise<void> {
+  async recover({ bytes, files }: SavedTestSnapshot, chunkBytes: number, disk: KitDisk): Promise<void> {
     const copies = new SavedFiles(disk);
     for (const { fileId, path, metadata } of files) await copies.addFile(fileId, path, metadata);
     const list = await copies.list();
-    await this.machine.machine.recoverFromSnapshot(inChunks(bytes, chunkBytes), NEVER, list);
+    await this.machine.machine.recoverFromSnapshot(inChunks(bytes, chunkBytes), NEVER_ABORTED_SIGNAL, list);
     for (const { path } of list) await disk.files?.remove(path);
   }
 
@@ -234,7 +236,7 @@ export class MachineDriver {
 }
 
 /** The text of an exception, with the line that threw it, unless that line belongs to the test kit. */
-export function textWithLine(error: unknown): string {
+export function errorTextWithSourceLine(error: unknown): string {
   const frame = stackOf(error).match(/(?<=^ +)at (?!.*\bnode:).*:\d+\)?$/m)?.[0];
   const isOfMachine = frame !== undefined && !/[\\/]machine-(driver|kit|kit-disk)\.[jt]s:/.test(frame);
   return isOfMachine ? `${errorText(error)} (${frame})` : errorText(error);
@@ -262,7 +264,7 @@ async function* inChunks(bytes: Uint8Array, chunkBytes: number): AsyncGenerator<
 }
 
 /** Copies what a state machine writes to a snapshot. It accepts the same types as the snapshot sink of a real host. */
-export function copyOfWritten(bytes: BytesInput): Uint8Array {
+export function copySnapshotWrite(bytes: BytesInput): Uint8Array {
   return new Uint8Array(inputBytes(bytes, "what the machine writes"));
 }
 

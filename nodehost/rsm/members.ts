@@ -70,7 +70,7 @@ export function applyConfigEntry(
  * Returns a reason if the change can never be accepted, whatever is applied before it: a witness cannot become another
  * kind of member, nor the reverse. This lets a proposer refuse the change early.
  */
-export function kindRefusal(
+export function witnessRoleChangeRefusal(
   m: Membership,
   { kind, replicaId }: Pick<ConfigChange, "kind" | "replicaId">,
 ): string | undefined {

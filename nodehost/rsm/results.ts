@@ -4,7 +4,7 @@
  */
 import { copyBytes } from "../../shared/codec/bytes.js";
 import { isBytes, isError } from "../../shared/kinds.js";
-import { cut } from "../../shared/text/thrown.js";
+import { truncateText } from "../../shared/text/thrown.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Result } from "./state-machine.js";
 
@@ -54,20 +54,20 @@ export function hashProblem(hash: unknown): string | undefined {
 /**
  * Describes a result of `open` that is not even a number. That is a bug in the state machine, and no sign of lost data.
  */
-export function openedProblem(index: unknown): string | undefined {
+export function openResultProblem(index: unknown): string | undefined {
   if (typeof index === "number") return undefined;
   return `open returned ${describeValue(index)}, expected a number: the index of the last applied entry, or 0`;
 }
 
 /** Formats a value with its type, because the bigint 0 and the string "0" would otherwise look like the number 0. */
 function describeValue(value: unknown): string {
-  if (typeof value === "bigint") return `the bigint ${cut(String(value), SHOWN_CHARS_MAX)}n`;
-  if (typeof value === "string") return `the string ${JSON.stringify(cut(value, SHOWN_CHARS_MAX))}`;
+  if (typeof value === "bigint") return `the bigint ${truncateText(String(value), SHOWN_CHARS_MAX)}n`;
+  if (typeof value === "string") return `the string ${JSON.stringify(truncateText(value, SHOWN_CHARS_MAX))}`;
   if (typeof value === "function") return "a function";
   if (typeof value !== "object" || value === null) return String(value);
   const type = Object.prototype.toString.call(value).slice("[object ".length, -1);
   if (type !== "Object") return `a value of type ${type}`;
-  return `an object with the properties { ${cut(Object.keys(value).join(", "), SHOWN_CHARS_MAX)} }`;
+  return `an object with the properties { ${truncateText(Object.keys(value).join(", "), SHOWN_CHARS_MAX)} }`;
 }
 
 /**

@@ -23,18 +23,22 @@ import type { Membership } from "../../shared/types/membership.js";
 import { Applier } from "./apply.js";
 import { Damage, isDamage } from "./damage.js";
 import { isDiskFullError } from "./disk-full.js";
-import { DiskMachine } from "./disk-machine.js";
+import { OnDiskStateMachineManager } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";
 import { type Job, Jobs } from "./jobs.js";
-import { callReporting } from "./machine-errors.js";
+import { callAndReportErrors } from "./machine-errors.js";
 import { copyIfBytes, hashProblem } from "./results.js";
 import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
-import { MachineStream, type Streamed, streamedOf } from "./snapshot-stream.js";
+import {
+  asStreamableStateMachine,
+  StateMachineSnapshotStream,
+  type StreamableStateMachine,
+} from "./snapshot-stream.js";
 import type { StateAt } from "./state-checks.js";
 import type { SnapshotSink } from "./state-machine.js";
 import {
-  type FoundState,
+  type LogStateAtStart,
   type MachineFailure,
   MachineLost,
   type ReplicaStateMachine,
@@ -58,7 +62,7 @@ export class Rsm implements ReplicaStateMachine {
   damage: Damage | undefined;
   readonly #options: RsmOptions;
   readonly #applier: Applier;
-  readonly #disk: DiskMachine | undefined;
+  readonly #disk: OnDiskStateMachineManager | undefined;
   readonly #jobs = new Jobs();
   #saving: Job | undefined;
   #streaming: Job | undefined;
@@ -81,7 +85,8 @@ export class Rsm implements ReplicaStateMachine {
     });
     const { machine: owned, store } = options;
     const { disk } = this.#applier;
-    if (owned.kind === "onDisk" && disk !== undefined) this.#disk = new DiskMachine(owned.machine, disk, store);
+    if (owned.kind === "onDisk" && disk !== undefined)
+      this.#disk = new OnDiskStateMachineManager(owned.machine, disk, store);
   }
 
   get machine(): object {
@@ -138,7 +143,7 @@ export class Rsm implements ReplicaStateMachine {
     return this.#applier.updating !== undefined && !this.onDisk && this.#options.machine.machine.lost === undefined;
   }
 
-  async start(found: FoundState, signal: AbortSignal): Promise<void> {
+  async start(found: LogStateAtStart, signal: AbortSignal): Promise<void> {
     try {
       await this.#call("open", () => this.#disk?.open(found, signal), signal);
     } catch (error) {
@@ -241,7 +246,9 @@ export class Rsm implements ReplicaStateMachine {
 
   async streamSnapshot(signal: AbortSignal, isUrgent = false): Promise<SnapshotStream> {
     this.#refuseIfDown();
-    const machine = streamedOf(this.#options.machine, (sink) => this.#sliced(sink, isUrgent ? "urgent" : "background"));
+    const machine = asStreamableStateMachine(this.#options.machine, (sink) =>
+      this.#sliced(sink, isUrgent ? "urgent" : "background"),
+    );
     if (this.#streaming !== undefined || this.#restoring) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot of this replica is already being sent or restored");
     }
@@ -327,7 +334,7 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   #call<T>(method: string, call: () => T, signal?: AbortSignal): T {
-    return callReporting(this.#options.sink, method, call, signal);
+    return callAndReportErrors(this.#options.sink, method, call, signal);
   }
 
   /** Waits for the update in flight and ignores its outcome. */
@@ -428,7 +435,7 @@ export class Rsm implements ReplicaStateMachine {
   /**
    * Opens a snapshot stream, and resolves only when the stream is closed, so that `close` and `restore` wait for it.
    */
-  async #stream(machine: Streamed, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
+  async #stream(machine: StreamableStateMachine, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
     this.#streaming = job;
     try {
       const stream = await this.#openStream(machine, job.signal);
@@ -440,7 +447,7 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  async #openStream(machine: Streamed, signal: AbortSignal): Promise<MachineStream> {
+  async #openStream(machine: StreamableStateMachine, signal: AbortSignal): Promise<StateMachineSnapshotStream> {
     const release = this.#jobs.hold();
     try {
       await this.#settled();
@@ -453,7 +460,7 @@ export class Rsm implements ReplicaStateMachine {
       const header = { ...this.#newHeader(), disk: this.#diskSnapshot(false) };
       const sessions = this.#applier.sessions.encode();
       const { crc32 } = this.#options;
-      const saveSnapshot: Streamed["saveSnapshot"] = async (state, sink, aborted) => {
+      const saveSnapshot: StreamableStateMachine["saveSnapshot"] = async (state, sink, aborted) => {
         try {
           await this.#call("saveSnapshot", () => machine.saveSnapshot(state, sink, aborted), aborted);
         } catch (error) {
@@ -461,7 +468,13 @@ export class Rsm implements ReplicaStateMachine {
         }
       };
       const prepared = this.#call("prepareSnapshot", () => machine.prepareSnapshot());
-      return new MachineStream({ crc32, header, sessions, machine: { ...machine, saveSnapshot }, prepared });
+      return new StateMachineSnapshotStream({
+        crc32,
+        header,
+        sessions,
+        machine: { ...machine, saveSnapshot },
+        prepared,
+      });
     } finally {
       release();
     }

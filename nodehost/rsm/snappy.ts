@@ -33,12 +33,12 @@ export function uncompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
 }
 
 /** Entries of a block, compressed or not, within its clipped range. Throws MalformedError if it cannot be expanded. */
-export function plainEntriesOf(block: EntryBlock): Generator<Entry> {
+export function decompressedEntriesOf(block: EntryBlock): Generator<Entry> {
   return entriesOf(expandBlock(block, uncompress));
 }
 
-/** Like `plainEntriesOf`, but returns a cursor. */
-export function plainCursor(block: EntryBlock): EntryCursor {
+/** Like `decompressedEntriesOf`, but returns a cursor. */
+export function decompressedEntryCursor(block: EntryBlock): EntryCursor {
   return new EntryCursor(expandBlock(block, uncompress));
 }
 

@@ -8,7 +8,7 @@
  * record decides which snapshot counts: `removeOrphans` removes those without a record.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { isOpError, OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { isOpError, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -21,7 +21,7 @@ import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotParser } from "./snapshot-parser.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink, SnapshotSource } from "./state-machine.js";
-import { SNAPSHOT_FILE_NAME as FILE_NAME, mustMatch, StoredSnapshot } from "./stored-snapshot.js";
+import { checkSnapshotMatches, SNAPSHOT_FILE_NAME as FILE_NAME, StoredSnapshot } from "./stored-snapshot.js";
 import type { SnapshotStore } from "./types.js";
 
 const REPLICA_NAME = /^\d+-\d+$/;
@@ -117,7 +117,7 @@ class FileSnapshotStore implements SnapshotStore {
     const code = "DL_ERR_MALFORMED";
     const sizeMax = meta.sizeBytes === 0 && onDisk ? Number.POSITIVE_INFINITY : meta.sizeBytes;
     const onHeader = (header: SnapshotHeader): void => {
-      mustMatch(header, meta, { file: name, code });
+      checkSnapshotMatches(header, meta, { file: name, code });
       if ((header.disk !== undefined) === onDisk && header.disk?.shrunk !== true) return;
       throw new OpError(code, `${name} is not of ${onDisk ? "an on-disk machine" : "a machine in memory"}`);
     };
@@ -188,7 +188,7 @@ class FileSnapshotStore implements SnapshotStore {
       await this.#files.rename(temporary, `${directory}/${FILE_NAME}`);
       await this.#files.syncDirectory(directory);
     } catch (error) {
-      throw typedDiskError(error, temporary);
+      throw toDiskOpError(error, temporary);
     }
   }
 
@@ -199,7 +199,7 @@ class FileSnapshotStore implements SnapshotStore {
   prune(shardId: ShardId, replicaId: ReplicaId, newest: SnapshotMeta, keep: number): Promise<void> {
     const directory = this.#replicaPath(shardId, replicaId);
     return this.#prune(directory, newest, keep).catch((error: unknown) =>
-      Promise.reject(typedDiskError(error, directory)),
+      Promise.reject(toDiskOpError(error, directory)),
     );
   }
 
@@ -214,7 +214,7 @@ class FileSnapshotStore implements SnapshotStore {
   }
 
   removeOrphans(recorded: ReadonlyMap<string, SnapshotMeta>): Promise<void> {
-    const failed = (error: unknown) => Promise.reject(typedDiskError(error, this.#directory));
+    const failed = (error: unknown) => Promise.reject(toDiskOpError(error, this.#directory));
     return this.#removeOrphans(recorded).catch(failed);
   }
 
@@ -271,7 +271,7 @@ class FileSnapshotStore implements SnapshotStore {
       return sizeBytes;
     } catch (error) {
       if (what.keeps?.(temporary, error) !== true) await this.#files.remove(temporary).catch(() => {});
-      throw typedDiskError(error, temporary);
+      throw toDiskOpError(error, temporary);
     }
   }
 
@@ -286,7 +286,7 @@ class FileSnapshotStore implements SnapshotStore {
       const file = `${path}/${FILE_NAME}`;
       let sizeBytes = 0;
       const code = "DL_ERR_LOGDB_CORRUPT";
-      const onHeader = (found: SnapshotHeader): void => mustMatch(found, header, { file, code });
+      const onHeader = (found: SnapshotHeader): void => checkSnapshotMatches(found, header, { file, code });
       const parser = new SnapshotParser({ crc32: this.#crc32, file, code, onHeader });
       for await (const chunk of readChunks(this.#files, file, LIMITS.snapshotChunkBytes)) {
         parser.feed(chunk);

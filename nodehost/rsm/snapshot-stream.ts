@@ -12,15 +12,18 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { OnDiskStateMachine, SnapshotSink } from "./state-machine.js";
-import type { Machine, SnapshotStream } from "./types.js";
+import type { SnapshotStream, StateMachineWithKind } from "./types.js";
 
-export type Streamed = Pick<OnDiskStateMachine, "prepareSnapshot" | "saveSnapshot">;
+export type StreamableStateMachine = Pick<OnDiskStateMachine, "prepareSnapshot" | "saveSnapshot">;
 
 /**
  * Returns the state machine's methods for streaming a snapshot. Throws DL_ERR_INVALID_OPERATION for the kind "memory",
  * which cannot keep an old state while it is updated.
  */
-export function streamedOf({ kind, machine }: Machine, paced: (sink: SnapshotSink) => SnapshotSink): Streamed {
+export function asStreamableStateMachine(
+  { kind, machine }: StateMachineWithKind,
+  paced: (sink: SnapshotSink) => SnapshotSink,
+): StreamableStateMachine {
   if (kind === "memory") throw new OpError("DL_ERR_INVALID_OPERATION", "machines of kind memory are not streamed");
   const addFile = () => Promise.reject(new OpError("DL_ERR_INVALID_OPERATION", "a streamed snapshot has no files"));
   return {
@@ -36,7 +39,7 @@ export interface StreamSource {
   readonly crc32: Crc32;
   readonly header: SnapshotHeader;
   readonly sessions: Uint8Array;
-  readonly machine: Streamed;
+  readonly machine: StreamableStateMachine;
   readonly prepared: unknown;
 }
 
@@ -53,7 +56,7 @@ interface Reader {
 
 const END: IteratorResult<Uint8Array> = { done: true, value: undefined };
 
-export class MachineStream implements SnapshotStream {
+export class StateMachineSnapshotStream implements SnapshotStream {
   readonly meta: SnapshotMeta;
   readonly chunks: AsyncIterable<Uint8Array>;
   readonly #source: StreamSource;

@@ -5,11 +5,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { block, commands, concurrentRig, drain, key, memoryRig, SHARD } from "../../test/kit/rsm/rsm-kit.js";
-import { isStateMark, STATE_MARK } from "./state-checks.js";
+import { isStateHashEntry, STATE_HASH_COMMAND } from "./state-checks.js";
 
 function mark(index: number): EntryBlock {
   const builder = new BlockBuilder();
-  builder.add(EntryType.Noop, key(0, 0, 0), STATE_MARK);
+  builder.add(EntryType.Noop, key(0, 0, 0), STATE_HASH_COMMAND);
   return sealBlock(builder.finish(), { shardId: SHARD, firstIndex: index, term: 1 });
 }
 
@@ -38,7 +38,7 @@ test("the last four marks are remembered; barriers and commands are not marks", 
   await drain(rsm);
   const states = [1, 2, 3, 4, 5, 6, 7].map((index) => rsm.stateAt(index).state);
   assert.deepEqual(states, ["passed", "hashed", "hashed", "hashed", "hashed", "passed", "passed"]);
-  assert.equal(isStateMark({ type: EntryType.Application, cmd: STATE_MARK }), false);
+  assert.equal(isStateHashEntry({ type: EntryType.Application, cmd: STATE_HASH_COMMAND }), false);
 });
 
 test("a machine without a hash, or whose hash throws, is unhashed and continues", async () => {

@@ -11,7 +11,7 @@ import { type Entry, EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 
 /** The command of the no-op entry that `markState` appends. */
-export const STATE_MARK: Uint8Array = Uint8Array.of(1);
+export const STATE_HASH_COMMAND: Uint8Array = Uint8Array.of(1);
 
 /** Number of recent `markState` entries whose hashes are kept. */
 const KEPT_MAX = 4;
@@ -29,11 +29,11 @@ export type StateAt = {
   readonly error?: string;
 };
 
-export function isStateMark({ type, cmd }: Pick<Entry, "type" | "cmd">): boolean {
-  return type === EntryType.Noop && cmd.length === 1 && cmd[0] === STATE_MARK[0];
+export function isStateHashEntry({ type, cmd }: Pick<Entry, "type" | "cmd">): boolean {
+  return type === EntryType.Noop && cmd.length === 1 && cmd[0] === STATE_HASH_COMMAND[0];
 }
 
-export class StateChecks {
+export class StateHashHistory {
   readonly #hashes = new LazyMap<Index, StateAt>();
 
   /** `hash` is undefined if the state machine has none. */

@@ -13,7 +13,7 @@ import type { Env, Logger } from "../../shared/env/env.js";
 import type { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { ChangeBudget } from "../../shared/types/change-budget.js";
-import type { SharedByStores } from "../../shared/types/storage.js";
+import type { SharedStoreResources } from "../../shared/types/storage.js";
 
 /** The result of one command. Keep it small. */
 export interface Result {
@@ -244,7 +244,7 @@ export interface PartialUpdate {
  */
 export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
   readonly changes?: ChangeBudget;
-  readonly shared?: SharedByStores;
+  readonly shared?: SharedStoreResources;
 }
 
 /** The disk space of an on-disk state machine. */

@@ -5,7 +5,7 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -28,7 +28,7 @@ const CODE = "DL_ERR_LOGDB_CORRUPT";
  */
 const LOAD_BYTES = 1024 * 1024;
 
-export interface StoredPlace {
+export interface StoredSnapshotLocation {
   readonly files: Files;
   readonly crc32: Crc32;
   /** Directory of this snapshot. */
@@ -42,10 +42,10 @@ export interface StoredHead {
 }
 
 export class StoredSnapshot {
-  readonly #place: StoredPlace;
+  readonly #place: StoredSnapshotLocation;
   readonly #file: string;
 
-  constructor(place: StoredPlace) {
+  constructor(place: StoredSnapshotLocation) {
     this.#place = place;
     this.#file = `${place.directory}/${SNAPSHOT_FILE_NAME}`;
   }
@@ -151,7 +151,7 @@ export class StoredSnapshot {
     const { crc32, meta } = this.#place;
     const file = this.#file;
     const onHeader = (found: SnapshotHeader): void => {
-      mustMatch(found, meta, { file, code: CODE });
+      checkSnapshotMatches(found, meta, { file, code: CODE });
       on.onHeader(found);
     };
     return new SnapshotParser({ crc32, file, code: CODE, onHeader, onSessions: on.onSessions });
@@ -168,7 +168,7 @@ export class StoredSnapshot {
   #explained(error: unknown, path: string): unknown {
     return systemCode(error) === "ENOENT"
       ? new OpError(CODE, `${path} is missing`, { cause: error })
-      : typedDiskError(error, path);
+      : toDiskOpError(error, path);
   }
 }
 
@@ -177,7 +177,7 @@ export class StoredSnapshot {
  * does the membership in the file: the membership in the log's record is the valid one, and a forced membership change
  * does not rewrite the files.
  */
-export function mustMatch(
+export function checkSnapshotMatches(
   found: SnapshotHeader,
   expected: SnapshotHeader,
   where: { readonly file: string; readonly code: "DL_ERR_LOGDB_CORRUPT" | "DL_ERR_MALFORMED" },

@@ -9,7 +9,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import type { Slicer } from "../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
@@ -29,7 +29,7 @@ import type {
   StateMachine,
 } from "./state-machine.js";
 
-export type Machine =
+export type StateMachineWithKind =
   | { readonly kind: "memory"; readonly machine: StateMachine }
   | { readonly kind: "concurrent"; readonly machine: ConcurrentStateMachine }
   | { readonly kind: "onDisk"; readonly machine: OnDiskStateMachine };
@@ -64,7 +64,7 @@ export interface RsmOptions {
   readonly replicaId: ReplicaId;
   /** Counts the starts of this replica. Only entries whose key has this value are reported to the sink. */
   readonly incarnation: number;
-  readonly machine: Machine;
+  readonly machine: StateMachineWithKind;
   /** Membership before the first entry: the initial voters with lineage 0 and config change index 0, or empty. */
   readonly membership: Membership;
   readonly sink: RsmSink;
@@ -75,7 +75,7 @@ export interface RsmOptions {
    * The scheduler that gives snapshots and hashing their share of the event loop. Without it, they wait only for the
    * disk.
    */
-  readonly slicer?: Slicer | undefined;
+  readonly slicer?: TimeSlicer | undefined;
   /** Slows down the reading of a snapshot in `restore`. */
   readonly pace?: { paced(chunks: SnapshotSource): SnapshotSource } | undefined;
   /** Resolves after `forMs`. Used to retry a restore that found the disk full; without it, a restore is tried once. */
@@ -122,7 +122,7 @@ export class MachineLost extends OpError {
 }
 
 /** Contents of the log when a replica starts. */
-export interface FoundState {
+export interface LogStateAtStart {
   readonly snapshot: SnapshotMeta | undefined;
   /** Last entry in the log. */
   readonly last: Index;
@@ -198,7 +198,7 @@ export interface ReplicaStateMachine {
    * First call: opens the state machine and restores the recorded snapshot, if there is one; `applied` is then its
    * index. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_LOGDB_CORRUPT or MachineFailure.
    */
-  start(found: FoundState, signal: AbortSignal): Promise<void>;
+  start(found: LogStateAtStart, signal: AbortSignal): Promise<void>;
   /**
    * Writes, syncs and renames a snapshot of the state at `applied`. For an on-disk state machine it syncs the state
    * machine and writes only membership and sessions. DL_ERR_NO_SNAPSHOT if nothing was applied since the last snapshot,

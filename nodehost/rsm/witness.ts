@@ -15,7 +15,7 @@ import { ApplyQueue } from "./apply-queue.js";
 import { hashText } from "./hash.js";
 import { applyConfigEntry } from "./members.js";
 import {
-  type FoundState,
+  type LogStateAtStart,
   MachineFailure,
   type ReplicaStateMachine,
   type RsmOptions,
@@ -100,7 +100,7 @@ export class WitnessRsm implements ReplicaStateMachine {
     throw witnessError(this.#options.shardId, this.#options.replicaId);
   }
 
-  async start(found: FoundState): Promise<void> {
+  async start(found: LogStateAtStart): Promise<void> {
     const { snapshot } = found;
     if (snapshot !== undefined) await this.restore(snapshot);
   }

@@ -5,7 +5,12 @@
  * Each state found is compared with that of a state machine that applied the same entries one by one, then the
  * remaining commands are applied: results and hash must be equal.
  */
-import { type KitDisk, type MachineDriver, SavedFiles, textWithLine } from "../rsm/machine-driver.js";
+import {
+  errorTextWithSourceLine,
+  type KitDisk,
+  SavedFiles,
+  type StateMachineTestDriver,
+} from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
 
 export interface DiskCheckParts {
@@ -15,7 +20,7 @@ export interface DiskCheckParts {
   readonly open: (
     place: MachinePlace,
     indexes: readonly [number, number],
-  ) => Promise<{ readonly machine: MachineDriver; readonly index: number }>;
+  ) => Promise<{ readonly machine: StateMachineTestDriver; readonly index: number }>;
   readonly report: (check: "restart" | "crash", message: string) => void;
 }
 
@@ -141,7 +146,7 @@ export class DiskCheck {
   async #compare(
     check: CheckName,
     where: string,
-    found: { readonly machine: MachineDriver; readonly at: number },
+    found: { readonly machine: StateMachineTestDriver; readonly at: number },
   ): Promise<void> {
     const hash = await found.machine.hash();
     const expected = this.#hashes[found.at];
@@ -153,7 +158,7 @@ export class DiskCheck {
     try {
       await call(where);
     } catch (error) {
-      this.#parts.report(check, `${where}: ${textWithLine(error)}`);
+      this.#parts.report(check, `${where}: ${errorTextWithSourceLine(error)}`);
     }
   }
 }

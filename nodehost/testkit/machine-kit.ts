@@ -10,20 +10,20 @@
  * example, it never recovers from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
-import { type BytesInput, inputList } from "../../shared/input/input-bytes.js";
+import { type BytesInput, inputBytesList } from "../../shared/input/input-bytes.js";
 import { KINDS } from "../api/check-options.js";
-import { checkMachine, createMachine } from "../rsm/create-machine.js";
+import { checkStateMachineMethods, createAppStateMachine } from "../rsm/create-machine.js";
 import {
   concat,
-  copyOfWritten,
+  copySnapshotWrite,
+  errorTextWithSourceLine,
   type KitDisk,
-  MachineDriver,
-  NEVER,
-  type Saved,
+  NEVER_ABORTED_SIGNAL,
   SavedFiles,
-  textWithLine,
+  type SavedTestSnapshot,
+  StateMachineTestDriver,
 } from "../rsm/machine-driver.js";
-import { hashProblem, openedProblem } from "../rsm/results.js";
+import { hashProblem, openResultProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { DiskCheck } from "./machine-kit-disk.js";
 
@@ -37,7 +37,7 @@ export interface MachineProblem {
 interface Moment {
   readonly at: number;
   readonly hash: string | undefined;
-  readonly saved: Saved | undefined;
+  readonly saved: SavedTestSnapshot | undefined;
 }
 
 /** The results of all commands on the reference replica, and its state hash after them. */
@@ -88,7 +88,7 @@ export async function checkStateMachine(
   if (app.kind === "onDisk" && disk === undefined) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", "an on-disk machine is checked on a disk: give one");
   }
-  const check = new Check(app, inputList(commands, "commands"), disk ?? NOWHERE);
+  const check = new Check(app, inputBytesList(commands, "commands"), disk ?? NOWHERE);
   await check.run();
   return check.problems;
 }
@@ -143,7 +143,7 @@ class Check {
     if (this.#app.kind === "onDisk") await this.#onDisk();
   }
 
-  async #moment(reference: MachineDriver, at: number): Promise<Moment> {
+  async #moment(reference: StateMachineTestDriver, at: number): Promise<Moment> {
     const hash = await reference.hash();
     return { at, hash, saved: await this.#try("snapshot", () => reference.save(new SavedFiles(this.#disk))) };
   }
@@ -254,7 +254,7 @@ class Check {
     let next = half;
     const sink = {
       write: async (bytes: Uint8Array) => {
-        chunks.push(copyOfWritten(bytes));
+        chunks.push(copySnapshotWrite(bytes));
         const upTo = Math.min(this.#commands.length, next + 3);
         await writer.apply(next, upTo, 1);
         next = upTo;
@@ -264,7 +264,7 @@ class Check {
     next = Math.min(this.#commands.length, next + 3);
     const done = await this.#try("point-in-time", async () => {
       const files = new SavedFiles(this.#disk);
-      await machine.saveSnapshot(prepared, sink, NEVER, files);
+      await machine.saveSnapshot(prepared, sink, NEVER_ABORTED_SIGNAL, files);
       await reader.recover({ bytes: concat(chunks), files: await files.list() }, 4096, this.#disk);
       return true;
     });
@@ -276,7 +276,7 @@ class Check {
     await reader.close();
   }
 
-  async #replica(check: MachineProblem["check"], replicaId: number): Promise<MachineDriver | undefined> {
+  async #replica(check: MachineProblem["check"], replicaId: number): Promise<StateMachineTestDriver | undefined> {
     return this.#try(check, async () => {
       const driven = await this.#machine(replicaId, await this.#disk.place());
       await openAt(driven, [0, 0]);
@@ -284,17 +284,17 @@ class Check {
     });
   }
 
-  async #machine(replicaId: number, place: MachinePlace): Promise<MachineDriver> {
+  async #machine(replicaId: number, place: MachinePlace): Promise<StateMachineTestDriver> {
     const { name, kind } = this.#app;
     if (!KINDS.includes(kind)) throw new Error(`app "${name}" has kind ${kind}, expected one of ${KINDS.join(", ")}`);
-    const made = await createMachine(this.#app, { shardId: 1, replicaId }, place);
-    const warning = checkMachine(made);
+    const made = await createAppStateMachine(this.#app, { shardId: 1, replicaId }, place);
+    const warning = checkStateMachineMethods(made);
     // Any other missing method is reported by the check that calls it.
     if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
     this.#hasWarned = true;
     this.#kindMismatch = warning;
-    return new MachineDriver(made, this.#commands, replicaId);
+    return new StateMachineTestDriver(made, this.#commands, replicaId);
   }
 
   #same(check: MachineProblem["check"], found: readonly string[], expected: readonly string[]): void {
@@ -306,7 +306,7 @@ class Check {
     try {
       return await call();
     } catch (error) {
-      this.#report(check, textWithLine(error));
+      this.#report(check, errorTextWithSourceLine(error));
       return undefined;
     }
   }
@@ -321,12 +321,12 @@ class Check {
  * machines.
  */
 async function openAt(
-  { machine: { kind, machine } }: MachineDriver,
+  { machine: { kind, machine } }: StateMachineTestDriver,
   [from, to]: readonly [number, number],
 ): Promise<number> {
   if (kind !== "onDisk") return 0;
-  const index = await machine.open(NEVER);
-  const problem = openedProblem(index);
+  const index = await machine.open(NEVER_ABORTED_SIGNAL);
+  const problem = openResultProblem(index);
   if (problem !== undefined) throw new Error(problem);
   if (Number.isSafeInteger(index) && index >= from && index <= to) return index;
   const expected = `${from === to ? from : `${from} to ${to}`}: the index of the last entry in the stored state`;

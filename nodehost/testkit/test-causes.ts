@@ -7,7 +7,7 @@ import { isOpError } from "../../shared/errors.js";
 
 type Called = Pick<ErrorSource, "type" | "key" | "name">;
 
-export class Causes {
+export class ErrorCauseTracker {
   /** The exceptions whose calls have not failed yet, oldest first. */
   #waiting: (Called & { readonly thrown: unknown })[] = [];
 

@@ -7,9 +7,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
 import type { ClientCallOptions } from "../../shared/client/index.js";
 import { Administration } from "../../shared/client/objects/administration.js";
-import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
-import { callerOfExists, existsFor } from "../../shared/client/objects/exists.js";
-import { namesOf } from "../../shared/client/objects/idempotency-key.js";
+import { createFollowTransport, createShardFinders, type DataRoute } from "../../shared/client/objects/data-calls.js";
+import { existsAsCaller, readExistsCallerOption } from "../../shared/client/objects/exists.js";
+import { deriveIdempotentClientIds } from "../../shared/client/objects/idempotency-key.js";
 import type { FeedClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
@@ -22,24 +22,24 @@ import { LIMITS } from "../../shared/limits.js";
 import { CallWarnings, checkKeysOptions, type OnWarning, splitCaller } from "../../shared/objects/call-warnings.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
-import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
+import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../shared/objects/find.js";
 import {
   type CollectionName,
   type FollowedRow,
   type FollowOptions,
-  followIn,
-  positionOf,
+  followCollection,
+  parseFollowOptions,
 } from "../../shared/objects/follow.js";
 import { handleOf } from "../../shared/objects/handle.js";
 import {
+  createOperationCaller,
   type FailingTask,
   type ObjectRecord,
   type ObjectShardStatus,
-  operateWith,
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
-import { UNLIMITED } from "../../shared/types/capacity.js";
+import { UNLIMITED_CAPACITY } from "../../shared/types/capacity.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
@@ -52,9 +52,9 @@ import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
-import { Causes } from "./test-causes.js";
+import { ErrorCauseTracker } from "./test-causes.js";
 import { keysAsArrayAndGenerator } from "./test-keys.js";
-import { pageRoute } from "./test-pages.js";
+import { browserClientRoute } from "./test-pages.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
@@ -101,7 +101,7 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
-  readonly #causes = new Causes();
+  readonly #causes = new ErrorCauseTracker();
   readonly #warnings = new CallWarnings();
   readonly #check = new OptionCheck("TestObjects");
   readonly #attachments = new Set<Attachment>();
@@ -292,10 +292,10 @@ export class TestObjects extends Administration implements FeedClient {
     }
   }
 
-  #idOf(call: Parameters<typeof namesOf>[0], idempotencyKey: string | undefined): CallId {
+  #idOf(call: Parameters<typeof deriveIdempotentClientIds>[0], idempotencyKey: string | undefined): CallId {
     if (idempotencyKey !== undefined) {
       const latestMs = this.#nowMs + LIMITS.objectCallLatestMs;
-      return { ...namesOf(call, [idempotencyKey]), number: 1, latestMs, confirmed: 0 };
+      return { ...deriveIdempotentClientIds(call, [idempotencyKey]), number: 1, latestMs, confirmed: 0 };
     }
     this.#number += 1;
     return { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
@@ -330,10 +330,10 @@ export class TestObjects extends Administration implements FeedClient {
     options?: ClientCallOptions & { readonly caller?: string | undefined },
   ): Promise<boolean> {
     checkKey(key);
-    const caller = callerOfExists(options, this.#check);
+    const caller = readExistsCallerOption(options, this.#check);
     await this.#ready(options?.signal);
     const type = nameOf(definition);
-    if (caller !== undefined) return await existsFor(this.#route(caller), SHARD, { type, key }, options?.signal);
+    if (caller !== undefined) return await existsAsCaller(this.#route(caller), SHARD, { type, key }, options?.signal);
     this.#replica.admission.admitListing(type, undefined);
     return this.#machine.find(type, key) !== undefined && this.#replica.reads.leftOut("keys", type)?.(key) !== true;
   }
@@ -360,7 +360,7 @@ export class TestObjects extends Administration implements FeedClient {
     const { caller, others } = splitCaller(options, onWarning);
     await this.#started;
     try {
-      yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onWarning);
+      yield* findAcrossShards(createShardFinders(this.#route(caller), [SHARD]), target, others, onWarning);
     } catch (error) {
       throw this.#causes.explain(error);
     }
@@ -374,10 +374,15 @@ export class TestObjects extends Administration implements FeedClient {
     options: FollowOptions<number | string> & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
     const { caller, others } = splitCaller(options, this.#warnings.at(this.follow));
-    const transport = follower(this.#route(caller), async () => SHARD);
-    const rows = followIn(transport, { type: nameOf(definition), key, collection }, positionOf(others), {
-      hasEnded: () => this.#closing.signal.aborted,
-    });
+    const transport = createFollowTransport(this.#route(caller), async () => SHARD);
+    const rows = followCollection(
+      transport,
+      { type: nameOf(definition), key, collection },
+      parseFollowOptions(others),
+      {
+        hasEnded: () => this.#closing.signal.aborted,
+      },
+    );
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
@@ -399,7 +404,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   /** Resolves to the status of the one shard that has all objects. */
   async status(): Promise<ObjectShardStatus[]> {
-    return [await operateWith((call) => this.#operate(call))(SHARD, "status", undefined)];
+    return [await createOperationCaller((call) => this.#operate(call))(SHARD, "status", undefined)];
   }
 
   /**
@@ -407,7 +412,7 @@ export class TestObjects extends Administration implements FeedClient {
    */
   attach(server: WebServer, options: AttachOptions): Attachment {
     this.#checkOpen();
-    const route = pageRoute(SHARD, {
+    const route = browserClientRoute(SHARD, {
       time: () => this.#nowMs,
       call: (call) => this.#ready().then(() => this.#settling(call)),
       watch: (query, signal) => this.#watchUntilClosed(query, [signal], { needsAuthorize: true }),
@@ -483,7 +488,7 @@ export class TestObjects extends Administration implements FeedClient {
       shardId: SHARD,
       machine: this.#machine,
       budgets: FIXED_BUDGETS,
-      capacity: UNLIMITED,
+      capacity: UNLIMITED_CAPACITY,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.calls.call(call, options) },
       time: () => this.#nowMs,
       level: () => FEATURE_LEVEL,

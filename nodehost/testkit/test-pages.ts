@@ -1,5 +1,5 @@
 /** Connects the browser clients of `TestObjects.attach` to its replica, and checks their calls as a host does. */
-import { follower } from "../../shared/client/objects/data-calls.js";
+import { createFollowTransport } from "../../shared/client/objects/data-calls.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -13,13 +13,16 @@ interface Shard {
   watch(query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
-export function pageRoute(shardId: ShardId, shard: Shard): BrowserRoute {
+export function browserClientRoute(shardId: ShardId, shard: Shard): BrowserRoute {
   return {
     time: shard.time,
     as(caller) {
       const ofPage = { caller, needsSchema: true, needsAuthorize: true };
       const call = (given: ObjectCall) => shard.call({ ...given, ...ofPage });
-      const { page } = follower({ call, watch: (_, query, signal) => shard.watch(query, signal) }, async () => shardId);
+      const { page } = createFollowTransport(
+        { call, watch: (_, query, signal) => shard.watch(query, signal) },
+        async () => shardId,
+      );
       return {
         call: ({ type, key, name, args }, id) => call({ shardId, type, key, name, args, id }),
         page,

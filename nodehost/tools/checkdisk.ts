@@ -5,7 +5,7 @@
 import { createHistogram } from "node:perf_hooks";
 import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { OpError, typedDiskError } from "../../shared/errors.js";
+import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 
@@ -75,12 +75,12 @@ export async function checkDisk(options: CheckDiskOptions): Promise<CheckDiskRep
         const onProgress = (part: number): void => progress((i + part) * share);
         measurements.push(await measure(handle, env, { writeBytes, forMs: forMs * share, onProgress }));
       }
-      return { directory, measurements, ...judge(measurements) };
+      return { directory, measurements, ...rateDisk(measurements) };
     } finally {
       await handle.close();
     }
   } catch (error) {
-    throw typedDiskError(error, path);
+    throw toDiskOpError(error, path);
   } finally {
     await files.remove(path).catch(() => {});
   }
@@ -130,7 +130,7 @@ async function measure(
 }
 
 /** Rates a disk by its measurements, and gives advice. Exported for its test. */
-export function judge(measurements: readonly DiskMeasurement[]): Pick<CheckDiskReport, "verdict" | "advice"> {
+export function rateDisk(measurements: readonly DiskMeasurement[]): Pick<CheckDiskReport, "verdict" | "advice"> {
   const p50Ms = Math.max(...measurements.map((m) => m.p50Ms));
   const p99Ms = Math.max(...measurements.map((m) => m.p99Ms));
   const fastestMs = Math.min(...measurements.map((m) => m.p50Ms));

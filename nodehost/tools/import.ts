@@ -12,20 +12,20 @@ import { isUuid, type ReplicaId } from "../../shared/types/ids.js";
 import {
   dataPaths,
   EXPORTED_SNAPSHOT,
+  executeImportPlan,
   type ImportedReplica,
   type ImportReport,
-  importInto,
   lockDirectory,
   openIdentity,
   planImport,
+  plannedImportReport,
   readExport,
   readIdentity,
-  reportOf,
-  usedIds,
+  usedReplicaIds,
 } from "../api/index.js";
 import type { LogUpdate } from "../logdb/port.js";
 import { readSnapshotHeader } from "../rsm/index.js";
-import { type DataOptions, withData, withTypedDiskErrors } from "./open-data.js";
+import { type DataOptions, withOpenDataDirectory, withTypedDiskErrors } from "./open-data.js";
 
 /** The export, the new replica, and the directory of its host. */
 export interface ImportOptions extends DataOptions, ImportedReplica {}
@@ -44,17 +44,17 @@ async function importFrom(options: ImportOptions): Promise<ImportReport> {
   const files = options.files ?? createRealFiles();
   const plan = await planImport(files, env.crc32, options);
   if ((await readIdentity(files, options.dataDir)) === undefined) {
-    if (options.dryRun === true) return reportOf(options, plan);
+    if (options.dryRun === true) return plannedImportReport(options, plan);
     await makeHost({ ...options, env, files }, plan.description.deploymentId);
   }
-  return withData({ ...options, env, files }, ({ logDb, snapshots, hostId }) => {
+  return withOpenDataDirectory({ ...options, env, files }, ({ logDb, snapshots, hostId }) => {
     const { shardId } = plan.description;
     const append = async (update: LogUpdate): Promise<void> => void (await logDb.append([update]));
     const remove = async (replicaId: ReplicaId): Promise<void> => {
       await append({ shardId, replicaId, remove: true });
       await snapshots.removeAll(shardId, replicaId);
     };
-    return importInto({ files, hostId, logDb, snapshots, append, remove }, options, plan);
+    return executeImportPlan({ files, hostId, logDb, snapshots, append, remove }, options, plan);
   });
 }
 
@@ -64,7 +64,7 @@ export async function exportedIds(from: string): Promise<ReadonlySet<ReplicaId>>
   const { crc32 } = createRealEnv();
   await readExport(files, from);
   const header = await readSnapshotHeader(files, path.join(from, EXPORTED_SNAPSHOT), crc32);
-  return usedIds(header.membership);
+  return usedReplicaIds(header.membership);
 }
 
 /** Prepares a directory that no host has used yet. */

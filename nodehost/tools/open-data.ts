@@ -4,7 +4,7 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { OpError, typedDiskError } from "../../shared/errors.js";
+import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -38,7 +38,7 @@ export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T
   try {
     return await work();
   } catch (error) {
-    throw typedDiskError(error, what, "unknown");
+    throw toDiskOpError(error, what, "unknown");
   }
 }
 
@@ -47,7 +47,7 @@ export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T
  * with DL_ERR_INVALID_ARGUMENT if no host has used the directory, or with an error of opening the log, such as
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_DATA_LOST.
  */
-export async function withData<T>(options: DataOptions, work: (data: OpenData) => Promise<T>): Promise<T> {
+export async function withOpenDataDirectory<T>(options: DataOptions, work: (data: OpenData) => Promise<T>): Promise<T> {
   const env = options.env ?? createRealEnv();
   const files = options.files ?? createRealFiles();
   const paths = dataPaths(options);
@@ -83,7 +83,7 @@ function notAHost(dataDir: string): OpError {
 }
 
 /** The replica of the shard in this directory. `replicaId` is required if there are several. */
-export function replicaHere(data: OpenData, shardId: ShardId, replicaId?: ReplicaId): RecoveredReplica {
+export function findStoredReplica(data: OpenData, shardId: ShardId, replicaId?: ReplicaId): RecoveredReplica {
   const here = data.logDb.list().present.filter((key) => key.shardId === shardId);
   const ids = here.map((key) => key.replicaId).join(", ");
   const chosen = replicaId === undefined ? here : here.filter((key) => key.replicaId === replicaId);

@@ -15,11 +15,17 @@ import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { isUuid, MASTER_SHARD, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import { type ConfigChange, emptyMembership, membersOf, roleOf } from "../../shared/types/membership.js";
-import { throwIfDirectoryRefused, usedIds } from "../api/index.js";
-import { membershipAtLast } from "../engine/index.js";
+import { throwIfDirectoryRefused, usedReplicaIds } from "../api/index.js";
+import { membershipAtLogEnd } from "../engine/index.js";
 import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
 import { checkSnapshot } from "./inspect.js";
-import { type DataOptions, type OpenData, replicaHere, withData, withTypedDiskErrors } from "./open-data.js";
+import {
+  type DataOptions,
+  findStoredReplica,
+  type OpenData,
+  withOpenDataDirectory,
+  withTypedDiskErrors,
+} from "./open-data.js";
 import {
   type MembershipPlan,
   parseToken,
@@ -108,10 +114,10 @@ function withReplica<T>(
 ): Promise<T> {
   const { shardId, dataDir } = options;
   return withTypedDiskErrors(`reconfiguring shard ${shardId}`, () =>
-    withData(options, async (data) => {
+    withOpenDataDirectory(options, async (data) => {
       const { files, env, deploymentId } = data;
       await throwIfDirectoryRefused({ files, directory: dataDir, crc32: env.crc32 });
-      return work(data, replicaHere(data, shardId), { deploymentId, shardId, crc32: env.crc32 });
+      return work(data, findStoredReplica(data, shardId), { deploymentId, shardId, crc32: env.crc32 });
     }),
   );
 }
@@ -138,7 +144,7 @@ async function survivorOf({ logDb, snapshots }: OpenData, replica: RecoveredRepl
     );
   }
   if (bootstrap.kind === "witness") throw rejected(replica, "is a witness, which has no data: leave it out");
-  const membership = await membershipAtLast(logDb, replica);
+  const membership = await membershipAtLogEnd(logDb, replica);
   if (replica.fence !== undefined || roleOf(membership, replicaId) === undefined) {
     throw rejected(replica, "was removed, or has not finished joining: leave it out");
   }
@@ -149,13 +155,13 @@ async function survivorOf({ logDb, snapshots }: OpenData, replica: RecoveredRepl
     lineage: membership.lineage,
     lastTerm: logDb.term(replica, last) ?? 0,
     lastIndex: last,
-    highestId: Math.max(...usedIds(membership)),
+    highestId: Math.max(...usedReplicaIds(membership)),
     votingIds: [...membership.voters.keys(), ...membership.witnesses.keys()].sort((a, b) => a - b),
   };
 }
 
 async function isInstalled({ logDb }: OpenData, replica: RecoveredReplica, plan: MembershipPlan): Promise<boolean> {
-  const membership = await membershipAtLast(logDb, replica);
+  const membership = await membershipAtLogEnd(logDb, replica);
   const found = [...membersOf(membership)];
   const isSame = found.length === plan.members.size && found.every(([id, target]) => plan.members.get(id) === target);
   return isSame && membership.lineage === plan.source.lineage + 1;

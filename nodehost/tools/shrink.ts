@@ -13,8 +13,8 @@
 import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { throwIfDirectoryRefused } from "../api/index.js";
-import { soleMember } from "../engine/index.js";
-import { type DataOptions, replicaHere, withData, withTypedDiskErrors } from "./open-data.js";
+import { buildSoleMemberUpdate } from "../engine/index.js";
+import { type DataOptions, findStoredReplica, withOpenDataDirectory, withTypedDiskErrors } from "./open-data.js";
 
 /** The surviving replica and its data directory. */
 export interface ShrinkOptions extends DataOptions {
@@ -53,13 +53,13 @@ export function shrinkToSurvivors(options: ShrinkOptions): Promise<ShrinkReport>
 }
 
 function shrink(options: ShrinkOptions): Promise<ShrinkReport> {
-  return withData(options, async (data) => {
+  return withOpenDataDirectory(options, async (data) => {
     const { logDb, env, files, hostId } = data;
     await throwIfDirectoryRefused({ files, directory: options.dataDir, crc32: env.crc32 });
-    const { shardId, replicaId, hardState, last } = replicaHere(data, options.shardId, options.replicaId);
+    const { shardId, replicaId, hardState, last } = findStoredReplica(data, options.shardId, options.replicaId);
     const key = { shardId, replicaId };
-    const replica = replicaHere(data, shardId, replicaId);
-    const { before, after, update } = await soleMember(logDb, env.crc32, replica, options.target ?? "");
+    const replica = findStoredReplica(data, shardId, replicaId);
+    const { before, after, update } = await buildSoleMemberUpdate(logDb, env.crc32, replica, options.target ?? "");
     const report = {
       ...key,
       hostId,

@@ -22,10 +22,10 @@ import {
   writeRefuse,
 } from "./hello.js";
 import type { Hello } from "./port.js";
-import { isTlsGreeting, SPEAKS_TLS, TLS_ALERT, tlsErrorOf } from "./tls-link.js";
+import { isTlsGreeting, ONLY_PEER_USES_TLS_MESSAGE, TLS_ALERT, tlsErrorOf } from "./tls-link.js";
 
 /** Why a connection ended. */
-export interface Ending {
+export interface ConnectionCloseReason {
   readonly error: OpError;
   /** Set if one side refused the other: this host or the peer. */
   readonly refusedBy: "us" | "peer" | undefined;
@@ -38,7 +38,7 @@ export interface ConnectionOwner {
   /** May throw a MalformedError, which breaks the connection. */
   frame(kind: number, frame: Uint8Array, durableSequence: number): void;
   drained(): void;
-  closed(ending: Ending): void;
+  closed(ending: ConnectionCloseReason): void;
   /** Called when the socket has closed, for whatever reason. Always the last call. */
   gone(): void;
 }
@@ -214,7 +214,7 @@ export class Connection implements FrameSink, Closable {
 
   /** Answers a TLS client with a TLS alert, so that it can report the cause. */
   #rejectTlsClient(): void {
-    const error = new OpError("DL_ERR_TLS", SPEAKS_TLS);
+    const error = new OpError("DL_ERR_TLS", ONLY_PEER_USES_TLS_MESSAGE);
     this.#core.malformed(this.#socket.remoteAddress ?? "unknown", error);
     this.finish(TLS_ALERT);
     this.#owner.closed({ error, refusedBy: undefined });
@@ -271,7 +271,7 @@ export class Connection implements FrameSink, Closable {
     this.#owner.closed({ error, refusedBy: "us" });
   }
 
-  #fail(ending: Ending): void {
+  #fail(ending: ConnectionCloseReason): void {
     if (this.#state === "over") return;
     this.#over();
     this.#socket.destroy();

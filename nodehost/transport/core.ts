@@ -10,7 +10,7 @@ import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
 import { isAddress } from "./address.js";
 import { JoinBuffer } from "./frame.js";
-import { checkCompatible, checkWindow, completeHello, type LocalHello } from "./hello.js";
+import { checkCompatible, checkPeerNotTooOld, completeHello, type LocalHello } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
 import type { AddressBook, Hello, TransportHandler, TransportStats } from "./port.js";
@@ -122,7 +122,7 @@ export class TransportCore {
   admit(peer: Hello): void {
     const local = this.hello();
     checkCompatible(local, peer);
-    checkWindow(local, peer);
+    checkPeerNotTooOld(local, peer);
     this.handler.onHello(peer);
   }
 

@@ -14,7 +14,7 @@
 import { type ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isErrorCode, isOpError, OpError } from "../../shared/errors.js";
-import { type Build, outsideWindow, PEER_LEVEL_MIN } from "../../shared/types/features.js";
+import { type Build, PEER_LEVEL_MIN, peerTooOldMessage } from "../../shared/types/features.js";
 import { isUuid, type Target } from "../../shared/types/ids.js";
 import { isAddress, parseAddress } from "./address.js";
 import { beginFrame, FrameKind, sealFrame, WIRE_VERSION_MAX, WIRE_VERSION_MIN } from "./frame.js";
@@ -105,9 +105,9 @@ export function checkCompatible(local: Hello, peer: Hello): void {
  * that it does not know: one new master would stop all others. The check is made here, and not in a wrapper around the
  * transport, because a custom transport may not pass the peer's build on.
  */
-export function checkWindow({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
+export function checkPeerNotTooOld({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
   if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_LEVEL_MIN) return;
-  throw new OpError("DL_ERR_VERSION", `${raftAddress} ${outsideWindow(build?.version)}`);
+  throw new OpError("DL_ERR_VERSION", `${raftAddress} ${peerTooOldMessage(build?.version)}`);
 }
 
 /** Throws if `target` is a host id and the peer has a different one. */
@@ -214,7 +214,7 @@ export function toOpError(error: unknown): OpError {
 }
 
 /** A frame without body, in a buffer of its own. */
-export function singleFrame(kind: FrameKind, durableSequence: number, crc: Crc32): Uint8Array {
+export function encodeEmptyFrame(kind: FrameKind, durableSequence: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
   const start = beginFrame(w, kind);
   sealFrame(w, { start, end: w.length }, durableSequence, crc);

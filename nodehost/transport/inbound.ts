@@ -6,10 +6,10 @@ import type { Socket } from "node:net";
 import { ByteReader, MalformedError } from "../../shared/codec/bytes.js";
 import type { TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { Connection, type ConnectionOwner, type Ending } from "./connection.js";
+import { Connection, type ConnectionCloseReason, type ConnectionOwner } from "./connection.js";
 import type { TransportCore } from "./core.js";
 import { FRAME_HEADER_BYTES, FrameKind } from "./frame.js";
-import { Lane, singleFrame } from "./hello.js";
+import { encodeEmptyFrame, Lane } from "./hello.js";
 import type { Hello } from "./port.js";
 import { readPulse } from "./pulse-codec.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
@@ -102,12 +102,12 @@ export class Inbound implements ConnectionOwner {
     this.#ackTimer?.cancel();
     this.#ackTimer = undefined;
     if (!this.#connection.open) return;
-    this.#connection.write(singleFrame(FrameKind.Ack, this.#core.durableSequence(), this.#core.env.crc32));
+    this.#connection.write(encodeEmptyFrame(FrameKind.Ack, this.#core.durableSequence(), this.#core.env.crc32));
   }
 
   drained(): void {}
 
-  closed(ending: Ending): void {
+  closed(ending: ConnectionCloseReason): void {
     this.#ackTimer?.cancel();
     const peer = this.#connection.peer;
     if (ending.refusedBy !== undefined && peer !== undefined) {

@@ -10,7 +10,13 @@ import type { HostPulse } from "../../shared/raft/pulse.js";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
-import { numbered, sampleBlock, sampleHeader, sampleMessages, samplePulses } from "../testkit/transport/suite-kit.js";
+import {
+  numberedMessage,
+  sampleBlock,
+  sampleHeader,
+  sampleMessages,
+  samplePulses,
+} from "../testkit/transport/suite-kit.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, JoinBuffer, sealFrame } from "./frame.js";
 import { Lane, readError, readHello, writeAccept, writeHello, writeRefuse } from "./hello.js";
 import { MessageBatch } from "./message-batch.js";
@@ -60,8 +66,8 @@ function goldenFrames(): Map<string, Uint8Array> {
   const names = new Map(types.map(([name, type]) => [type, name]));
   for (const message of sampleMessages()) frames.set(names.get(message.type) ?? "?", encode(message));
   const batch = new MessageBatch(new MessageEncoder(), crc32);
-  batch.add(numbered(1));
-  batch.add(numbered(2));
+  batch.add(numberedMessage(1));
+  batch.add(numberedMessage(2));
   frames.set("frame of two messages", batch.take(258));
   for (const pulse of samplePulses()) {
     batch.addPulse(pulse);
@@ -227,7 +233,7 @@ test("every truncation of every message is malformed", () => {
 });
 
 test("unknown types, flags and integers, zero ids and too large integers are malformed", () => {
-  const row = encode(numbered(1));
+  const row = encode(numberedMessage(1));
   const patched = (at: number, value: number): Uint8Array => {
     const copy = row.slice();
     copy[at] = value;
@@ -237,8 +243,8 @@ test("unknown types, flags and integers, zero ids and too large integers are mal
   assert.throws(() => decode(patched(0, 99)), /unknown message type 99/);
   assert.throws(() => decode(patched(1, 1)), /flags 1/);
   assert.throws(() => decode(patched(3, 0x55)), /too many integers/);
-  assert.throws(() => decode(encode({ ...numbered(1), from: 0 })), /without sender/);
-  assert.throws(() => decode(encode(numbered(2 ** 53))), MalformedError);
+  assert.throws(() => decode(encode({ ...numberedMessage(1), from: 0 })), /without sender/);
+  assert.throws(() => decode(encode(numberedMessage(2 ** 53))), MalformedError);
   const key = { replicaId: 1, incarnation: 2 ** 32, sequence: 1 };
   const head = { shardId: 5, from: 1, to: 2, term: 3, lineage: 0 };
   assert.throws(() => decode(encode({ ...head, type: MessageType.ReadIndex, key })), /incarnation/);
@@ -296,7 +302,7 @@ test("a batch above the soft limit becomes several frames, all with the durable 
   new FrameReader(crc32, { onFrame }, 1 << 24).push(batch.take(2 ** 40));
   assert.deepEqual(frames, [2, 2, 1]);
   assert.equal(batch.count, 0);
-  batch.add(numbered(1));
+  batch.add(numberedMessage(1));
   new FrameReader(crc32, { onFrame }, 1 << 24).push(batch.take(2 ** 40));
   assert.deepEqual(frames, [2, 2, 1, 1]);
 });
@@ -317,7 +323,7 @@ test("long blocks are sent without a copy, and outlive the buffer in which their
     const parts = batch.takeParts(7);
     for (const { bytes } of sent.flatMap((m) => m.blocks)) assert.equal(parts.includes(bytes), bytes.length > 9_000);
     // The socket may still hold the parts when the next batch begins.
-    batch.add(numbered(1));
+    batch.add(numberedMessage(1));
     const stream = Buffer.concat(parts);
     assert.equal(stream.length, byteLength);
     const received: WireMessage[] = [];
@@ -369,7 +375,7 @@ test("a frame is refused by its length before its bytes arrive, and for one flip
   assert.throws(() => reader().push(new Uint8Array([0xe9, 3, 0, 0])), /frame of 1001 bytes/);
   assert.throws(() => reader().push(new Uint8Array([19, 0, 0, 0])), /frame of 19 bytes/);
   const batch = new MessageBatch(new MessageEncoder(), crc32);
-  batch.add(numbered(1));
+  batch.add(numberedMessage(1));
   const frame = batch.take(5);
   for (let at = 4; at < frame.length; at++) {
     const bad = new Uint8Array(frame);

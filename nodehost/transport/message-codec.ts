@@ -41,8 +41,8 @@ import { BLOCK_BYTES_MAX, type BlockBody, type EntryBlock, openBlock, openBody }
 import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/raft/membership-codec.js";
 import {
   HostMessageType,
+  IDENTITY_VERDICTS,
   MessageType,
-  RECALL_VERDICTS,
   REFUSAL_REASONS,
   type WireMessage,
 } from "../../shared/raft/message.js";
@@ -154,7 +154,7 @@ export class MessageEncoder {
         return;
       case HostMessageType.RecallResp:
         this.#put(w, m.type, this.#extra(m.nonce, 0, 0));
-        w.u8(RECALL_VERDICTS.indexOf(m.verdict));
+        w.u8(IDENTITY_VERDICTS.indexOf(m.verdict));
         return;
       case HostMessageType.ApplyResp:
         this.#put(w, m.type, this.#extra(m.applied, m.delayMs, 0) | flag(m.mayLead));
@@ -319,7 +319,7 @@ export class MessageDecoder {
       case HostMessageType.IdentityQuery:
         return { type, shardId, from, to, term, lineage, nonce: a };
       case HostMessageType.RecallResp: {
-        const verdict = RECALL_VERDICTS[r.u8()];
+        const verdict = IDENTITY_VERDICTS[r.u8()];
         if (verdict === undefined) throw new MalformedError("unknown verdict of an identity query");
         return { type, shardId, from, to, term, lineage, nonce: a, verdict };
       }

@@ -15,10 +15,10 @@ import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { parseAddress } from "./address.js";
-import { Connection, type ConnectionOwner, type Ending } from "./connection.js";
+import { Connection, type ConnectionCloseReason, type ConnectionOwner } from "./connection.js";
 import type { TransportCore } from "./core.js";
 import { FrameKind } from "./frame.js";
-import { checkExpectedHost, Lane, singleFrame, toOpError } from "./hello.js";
+import { checkExpectedHost, encodeEmptyFrame, Lane, toOpError } from "./hello.js";
 import { reconnectDelayMs } from "./limits.js";
 import { MessageBatch } from "./message-batch.js";
 import type { Hello } from "./port.js";
@@ -123,7 +123,7 @@ export class Peer implements ConnectionOwner {
       const { env, durableSequence } = this.#core;
       this.#probedMs = env.now();
       if (this.#unackedSince === 0) this.#unackedSince = this.#probedMs;
-      connection.write(singleFrame(FrameKind.Messages, durableSequence(), env.crc32));
+      connection.write(encodeEmptyFrame(FrameKind.Messages, durableSequence(), env.crc32));
     }
     return this.#roundTripMs;
   }
@@ -153,7 +153,7 @@ export class Peer implements ConnectionOwner {
     if (this.#unackedSince === 0) this.#unackedSince = now;
     this.#beatDue = false;
     const { crc32 } = this.#core.env;
-    if (this.#batch.count === 0) connection.write(singleFrame(FrameKind.Messages, durableSequence, crc32));
+    if (this.#batch.count === 0) connection.write(encodeEmptyFrame(FrameKind.Messages, durableSequence, crc32));
     else connection.writeParts(this.#batch.takeParts(durableSequence));
     this.#backlogBytes = connection.backlogBytes;
   }
@@ -247,7 +247,7 @@ export class Peer implements ConnectionOwner {
 
   gone(): void {}
 
-  closed(ending: Ending): void {
+  closed(ending: ConnectionCloseReason): void {
     const { error, refusedBy } = ending;
     if (refusedBy !== undefined) {
       // A quick retry would be refused again, so use the longest backoff.

@@ -9,7 +9,7 @@
  * rows: u32 count, each u64 shardId, u64 term, u64 leaderId, u64 memberId. See shared/raft/pulse.ts for their meaning.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../shared/raft/pulse.js";
+import { type HostPulse, PULSE_GROUPS, type QuiescentShardRow } from "../../shared/raft/pulse.js";
 
 const FORMS = ["digest", "held", "stale", "heap"] as const;
 const ROW_BYTES = 32;
@@ -33,7 +33,7 @@ export function writePulse(w: ByteWriter, pulse: HostPulse): void {
   }
 }
 
-function writeRows(w: ByteWriter, rows: readonly RestRow[]): void {
+function writeRows(w: ByteWriter, rows: readonly QuiescentShardRow[]): void {
   w.u32(rows.length);
   for (const { shardId, term, leaderId, memberId } of rows) w.u64(shardId).u64(term).u64(leaderId).u64(memberId);
 }
@@ -69,10 +69,10 @@ function readForm(r: ByteReader, kind: HostPulse["kind"] | undefined, form: numb
   }
 }
 
-function readRows(r: ByteReader): RestRow[] {
+function readRows(r: ByteReader): QuiescentShardRow[] {
   const count = r.u32();
   if (count * ROW_BYTES !== r.remaining) throw new MalformedError(`${count} rows in ${r.remaining} bytes`);
-  const rows: RestRow[] = [];
+  const rows: QuiescentShardRow[] = [];
   for (let i = 0; i < count; i++) {
     const row = { shardId: r.u64(), term: r.u64(), leaderId: r.u64(), memberId: r.u64() };
     if (row.leaderId === 0 || row.memberId === 0) throw new MalformedError("row without leader or member");

@@ -72,7 +72,7 @@ export function decodeSnapshotEnd(frame: Uint8Array): { readonly totalBytes: num
   return end;
 }
 
-export function encodeSnapshotGoOn(offset: number, crc: Crc32): Uint8Array {
+export function encodeSnapshotResumeOffset(offset: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
   const start = beginFrame(w, FrameKind.SnapshotGoOn);
   w.u64(offset);
@@ -80,7 +80,7 @@ export function encodeSnapshotGoOn(offset: number, crc: Crc32): Uint8Array {
   return w.finish();
 }
 
-export function decodeSnapshotGoOn(frame: Uint8Array): number {
+export function decodeSnapshotResumeOffset(frame: Uint8Array): number {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const offset = r.u64();
   r.end();

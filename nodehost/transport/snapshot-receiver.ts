@@ -10,14 +10,14 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { FrameKind } from "./frame.js";
-import { singleFrame, toOpError } from "./hello.js";
+import { encodeEmptyFrame, toOpError } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import type { SnapshotChunks, SnapshotHeader } from "./port.js";
 import {
   decodeSnapshotChunk,
   decodeSnapshotEnd,
   decodeSnapshotHeader,
-  encodeSnapshotGoOn,
+  encodeSnapshotResumeOffset,
   encodeSnapshotStatus,
 } from "./snapshot-codec.js";
 import { SnapshotInbox } from "./snapshot-inbox.js";
@@ -111,7 +111,7 @@ export class SnapshotReceiver {
   #wanted(): void {
     if (this.#state !== "chunks") return;
     const { env, link } = this.#options;
-    if (this.#owesGoOn) link.write(encodeSnapshotGoOn(this.#receivedBytes, env.crc32));
+    if (this.#owesGoOn) link.write(encodeSnapshotResumeOffset(this.#receivedBytes, env.crc32));
     this.#owesGoOn = false;
     link.resume();
     this.#watch();
@@ -151,7 +151,7 @@ export class SnapshotReceiver {
     this.#timer?.cancel();
     const { env, limits, link } = this.#options;
     this.#timer = env.timers.every(limits.snapshotStallMs / 3, () => {
-      link.write(singleFrame(FrameKind.Ack, 0, env.crc32));
+      link.write(encodeEmptyFrame(FrameKind.Ack, 0, env.crc32));
     });
   }
 

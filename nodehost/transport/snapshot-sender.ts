@@ -10,7 +10,7 @@ import { FrameKind } from "./frame.js";
 import type { TransportLimits } from "./limits.js";
 import type { SnapshotHeader, SnapshotRange } from "./port.js";
 import {
-  decodeSnapshotGoOn,
+  decodeSnapshotResumeOffset,
   decodeSnapshotStatus,
   encodeSnapshotChunk,
   encodeSnapshotEnd,
@@ -56,7 +56,7 @@ export class SnapshotSender {
       if (error !== undefined) this.fail(error);
       else this.#succeed();
     } else if (kind === FrameKind.SnapshotGoOn) {
-      this.#resumeAt(decodeSnapshotGoOn(frame));
+      this.#resumeAt(decodeSnapshotResumeOffset(frame));
     } else if (this.#timer !== undefined) {
       this.#watch();
     }

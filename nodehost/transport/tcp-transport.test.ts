@@ -22,7 +22,7 @@ import {
 } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { transportSuite } from "../testkit/transport/suite.js";
-import { numbered, sampleHeader } from "../testkit/transport/suite-kit.js";
+import { numberedMessage, sampleHeader } from "../testkit/transport/suite-kit.js";
 import type { Cluster } from "../testkit/transport/test-cluster.js";
 import { parseAddress } from "./address.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "./frame.js";
@@ -51,7 +51,7 @@ test("a connection that sends garbage is closed without a reply, without an effe
       assert.equal(answered, input === tls ? 7 : 0);
     }
     assert.equal(b.transport.stats().malformedFrames, 4);
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
   });
 });
@@ -123,13 +123,13 @@ test("half-open: a peer that never answers is unreachable after the connect time
   const silent = await rawServer(() => {});
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
-    c.send(a, silent.address, numbered(1));
+    c.send(a, silent.address, numberedMessage(1));
     clock.advance(1999);
     assert.equal(a.recorder.unreachable.length, 0);
     clock.advance(1);
     await a.recorder.until(() => a.recorder.unreachable.length === 1);
     assert.equal(a.transport.stats().messagesDropped, 1);
-    c.send(a, silent.address, numbered(2));
+    c.send(a, silent.address, numberedMessage(2));
     assert.equal(a.transport.stats().messagesDropped, 2, "back-off drops");
     await closeRaw(silent);
   });
@@ -159,7 +159,7 @@ async function connectedTo(
 ): Promise<{ a: Awaited<ReturnType<Cluster["host"]>>; raw: Awaited<ReturnType<typeof rawServer>> }> {
   const a = await c.host({ host: 1, limits: { sendBufferBytesMax: 4 << 20, reconnectMinMs: 50 } });
   const raw = await mutePeer({ ...a.hello, hostId: "00000000-0000-4000-8000-000000000002" }, pause);
-  c.send(a, raw.address, numbered(0));
+  c.send(a, raw.address, numberedMessage(0));
   const open = (): boolean => a.transport.stats().messagesSent === 1;
   while (!open()) await new Promise((resolve) => setImmediate(resolve));
   return { a, raw };
@@ -169,7 +169,7 @@ test("P54: a peer that does not read fills its buffer, then loses messages, then
   const clock = manualTime();
   await withCluster(clock.env, async (c) => {
     const { a, raw } = await connectedTo(c, true);
-    const padding = Array.from({ length: 20_000 }, (_, i) => numbered(i));
+    const padding = Array.from({ length: 20_000 }, (_, i) => numberedMessage(i));
     let flushes = 0;
     while (a.transport.stats().messagesDropped === 0) {
       c.send(a, raw.address, ...padding);
@@ -181,7 +181,7 @@ test("P54: a peer that does not read fills its buffer, then loses messages, then
     clock.advance(5001);
     // All bytes in the buffer are unacknowledged. The next flush detects that, or the send itself if the buffer is
     // full.
-    c.send(a, raw.address, numbered(1));
+    c.send(a, raw.address, numberedMessage(1));
     await a.recorder.until(() => a.recorder.unreachable.length === 1);
     assert.equal(a.transport.stats().connections, 0);
     await closeRaw(raw);
@@ -193,14 +193,14 @@ test("a path that silently drops packets is detected: unacknowledged bytes break
   await withCluster(clock.env, async (c) => {
     const { a, raw } = await connectedTo(c, false);
     clock.advance(5000);
-    c.send(a, raw.address, numbered(1));
+    c.send(a, raw.address, numberedMessage(1));
     await new Promise((resolve) => setImmediate(resolve));
     assert.equal(a.recorder.unreachable.length, 0, "not before the time is over");
     clock.advance(1);
-    c.send(a, raw.address, numbered(2));
+    c.send(a, raw.address, numberedMessage(2));
     await a.recorder.until(() => a.recorder.unreachable.length === 1);
     clock.advance(1000);
-    c.send(a, raw.address, numbered(3));
+    c.send(a, raw.address, numberedMessage(3));
     while (raw.sockets.length < 2) await once(raw.server, "connection");
     await closeRaw(raw);
   });
@@ -212,9 +212,9 @@ test("a live peer acknowledges, so that idle periods never break a connection", 
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     for (let i = 1; i <= 5; i++) {
-      c.send(a, b.hostId, numbered(i));
+      c.send(a, b.hostId, numberedMessage(i));
       await b.recorder.until(() => b.recorder.received.length === 2 * i - 1);
-      c.send(a, b.hostId, numbered(i));
+      c.send(a, b.hostId, numberedMessage(i));
       await b.recorder.until(() => b.recorder.received.length === 2 * i);
       const before = b.transport.stats().bytesSent;
       clock.advance(500);
@@ -237,7 +237,7 @@ test("the round trip is measured without the delay of other acknowledgements", a
   await withCluster(clock.env, async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     assert.equal(a.transport.roundTripMs?.(b.hostId), undefined, "the first call begins");
     // No timer fires while the clock stands still, so a delayed acknowledgement would never arrive.
@@ -335,15 +335,15 @@ test("a message that may wait is sent with the next one, after a few millisecond
   await withCluster(clock.env, async (c) => {
     const [a, b] = [await c.host({ host: 1 }), await c.host({ host: 2 })];
     const hold = (n: number): void => {
-      a.transport.send(b.address, numbered(n), true);
+      a.transport.send(b.address, numberedMessage(n), true);
       a.transport.flush();
       assert.equal(a.transport.stats().messagesSent, n - 1, "it waits");
     };
     const received = (count: number) => b.recorder.until(() => b.recorder.received.length === count);
-    c.send(a, b.address, numbered(1));
+    c.send(a, b.address, numberedMessage(1));
     await received(1);
     hold(2);
-    c.send(a, b.address, numbered(3));
+    c.send(a, b.address, numberedMessage(3));
     await received(3);
     clock.advance(5);
     hold(4);

@@ -25,7 +25,7 @@ import type { TransportTls } from "./tls-link.js";
 /**
  * How long a message with `mayWait` is held back, so that it can share a write with the next message to the same peer.
  */
-export const HOLD_MS = 5;
+export const MESSAGE_DELAY_MS = 5;
 
 export interface TcpTransportOptions {
   readonly env: Env;
@@ -124,7 +124,7 @@ export class TcpTransport implements Transport, InboundHost {
   #hold(peer: Peer): void {
     if (peer.held) return;
     peer.held = true;
-    if (this.#held.push(peer) === 1) this.core.env.timers.after(HOLD_MS, () => this.#flushHeld());
+    if (this.#held.push(peer) === 1) this.core.env.timers.after(MESSAGE_DELAY_MS, () => this.#flushHeld());
   }
 
   /**

@@ -8,18 +8,18 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { hasExpired, isHostCertificate } from "../../shared/tls/index.js";
 import type { TransportCore } from "./core.js";
-import { SPEAKS_NO_TLS, TLS_HANDSHAKE, type TransportTls } from "./tls-link.js";
+import { ONLY_THIS_HOST_USES_TLS_MESSAGE, TLS_HANDSHAKE, type TransportTls } from "./tls-link.js";
 
 /** Takes an accepted socket. If `refusal` is set, the peer only gets this error. */
-export type Enter = (socket: Socket, refusal: OpError | undefined) => void;
+export type AcceptedSocketHandler = (socket: Socket, refusal: OpError | undefined) => void;
 
 export class TlsAcceptor {
   readonly #core: TransportCore;
-  readonly #enter: Enter;
+  readonly #enter: AcceptedSocketHandler;
   readonly #server: Server;
   readonly #unfollow: () => void;
 
-  constructor(core: TransportCore, { certificates }: TransportTls, enter: Enter) {
+  constructor(core: TransportCore, { certificates }: TransportTls, enter: AcceptedSocketHandler) {
     this.#core = core;
     this.#enter = enter;
     // Check the peer's certificate after the handshake, because only then can the reason for a refusal be sent.
@@ -50,7 +50,7 @@ export class TlsAcceptor {
       socket.off("readable", look);
       socket.unshift(first);
       if (first[0] === TLS_HANDSHAKE) this.#server.emit("connection", socket);
-      else this.#enter(socket, new OpError("DL_ERR_TLS", SPEAKS_NO_TLS));
+      else this.#enter(socket, new OpError("DL_ERR_TLS", ONLY_THIS_HOST_USES_TLS_MESSAGE));
     };
     socket.on("readable", look);
     socket.on("error", () => {});

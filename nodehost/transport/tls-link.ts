@@ -32,8 +32,8 @@ export function isTlsGreeting(bytes: Uint8Array): boolean {
   return bytes[0] === TLS_HANDSHAKE && bytes[1] === TLS_MAJOR;
 }
 
-export const SPEAKS_TLS = `the peer speaks TLS and this host does not: ${BOTH}`;
-export const SPEAKS_NO_TLS = `this host speaks TLS and the peer does not: ${BOTH}`;
+export const ONLY_PEER_USES_TLS_MESSAGE = `the peer speaks TLS and this host does not: ${BOTH}`;
+export const ONLY_THIS_HOST_USES_TLS_MESSAGE = `this host speaks TLS and the peer does not: ${BOTH}`;
 
 /** Opens a connection. With TLS it may be used after `secureConnect`, when the peer's certificate has been verified. */
 export function connectTo(address: HostPort, tls: TransportTls | undefined): Socket {

@@ -11,7 +11,7 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { closeOf, manualTime, TcpHarness } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { transportSuite } from "../testkit/transport/suite.js";
-import { numbered, sampleHeader } from "../testkit/transport/suite-kit.js";
+import { numberedMessage, sampleHeader } from "../testkit/transport/suite-kit.js";
 import { Cluster, type TestHost } from "../testkit/transport/test-cluster.js";
 import { parseAddress } from "./address.js";
 import type { TransportTls } from "./tls-link.js";
@@ -54,7 +54,7 @@ async function pair(
 async function refusal(first: TransportTls | undefined, second: TransportTls | undefined): Promise<string> {
   let why = "";
   await pair([first, second], async (c, a, b) => {
-    c.send(a, b.address, numbered(1));
+    c.send(a, b.address, numberedMessage(1));
     await Promise.race([
       a.recorder.until(() => a.recorder.unreachable.length > 0),
       b.recorder.until(() => b.recorder.received.length > 0),
@@ -100,7 +100,7 @@ test("the connecting side verifies CA, expiry, purpose, and the name unless disa
   assert.match(await refusal(TLS, elsewhere), /certificate is refused: .*ALTNAME_INVALID/);
   const lenient: TransportTls = { ...TLS, checkHostName: false };
   await pair([lenient, elsewhere], async (c, a, b) => {
-    c.send(a, b.address, numbered(1));
+    c.send(a, b.address, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
   });
 });
@@ -109,14 +109,14 @@ test("a renewed certificate applies to new connections, without a restart", asyn
   const files = ca.issue("renewed");
   const certificates = openCertificates(files, "host", env);
   await pair([TLS, { certificates, checkHostName: true }], async (c, a, b) => {
-    c.send(a, b.address, numbered(1));
+    c.send(a, b.address, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     ca.issue("renewed", { names: "DNS:elsewhere.example" });
     await certificates.look();
-    c.send(a, b.address, numbered(2));
+    c.send(a, b.address, numberedMessage(2));
     await b.recorder.until(() => b.recorder.received.length === 2);
     const third = await c.host({ host: 3 });
-    c.send(a, third.address, numbered(3));
+    c.send(a, third.address, numberedMessage(3));
     await a.recorder.until(() => a.recorder.unreachable.length === 1);
     assert.match(a.recorder.reasons[0] ?? "", /ALTNAME_INVALID/);
   });
@@ -130,12 +130,12 @@ test("a removed CA ends the open connections of hosts with its certificates", as
   const certificates = openCertificates({ ...HOST, caFile }, "host", env);
   const links = [stolen, certificates].map((one) => ({ certificates: one, checkHostName: true }));
   await pair([links[0], links[1]], async (c, a, b) => {
-    c.send(a, b.address, numbered(1));
+    c.send(a, b.address, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     copyFileSync(ca.caFile, caFile);
     await certificates.look();
     await eventually("the host is refused", () => {
-      c.send(a, b.address, numbered(2));
+      c.send(a, b.address, numberedMessage(2));
       return a.recorder.refused.length > 0;
     });
     assert.equal(a.recorder.refused[0]?.code, "DL_ERR_TLS");
@@ -152,21 +152,21 @@ test("an expired certificate ends the connections of its host, in both direction
     checkHostName: true,
   };
   const exchange = async (c: Cluster, a: TestHost, b: TestHost): Promise<void> => {
-    c.send(a, b.address, numbered(1));
-    c.send(b, a.address, numbered(2));
+    c.send(a, b.address, numberedMessage(1));
+    c.send(b, a.address, numberedMessage(2));
     await Promise.all([a, b].map(({ recorder }) => recorder.until(() => recorder.received.length === 1)));
     const lost = (): number[] => [a, b].map(({ recorder }) => recorder.unreachable.length);
     // Time for the host to read its renewed certificate.
     aheadMs = DAY_MS + 5_000;
     clock.advance(5_000);
-    c.send(a, b.address, numbered(3));
+    c.send(a, b.address, numberedMessage(3));
     await b.recorder.until(() => b.recorder.received.length === 2);
     assert.deepEqual(lost(), [0, 0]);
     aheadMs = DAY_MS + 15_000;
     clock.advance(5_000);
     await eventually("both connections end", () => lost().every((times) => times > 0));
     clock.advance(5_000);
-    c.send(a, b.address, numbered(4));
+    c.send(a, b.address, numberedMessage(4));
     const ended = /the certificate of short expired on /;
     await a.recorder.until(() => a.recorder.reasons.some((reason) => ended.test(reason)));
   };
@@ -187,7 +187,7 @@ test("a silent or invalid client of a host with TLS is disconnected, and others 
       await closed;
       clearInterval(tick);
     }
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
   };
   await pair([TLS, TLS], quiet, clock.env);
@@ -202,13 +202,13 @@ test("hosts with an intermediate CA and an empty subject stay connected when ano
   const certificates = openCertificates({ ...files, caFile }, "host", env);
   const link = { certificates, checkHostName: true };
   await pair([link, link], async (c, a, b) => {
-    c.send(a, b.address, numbered(1));
+    c.send(a, b.address, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     const destroy = t.mock.method(Socket.prototype, "destroy");
     copyFileSync(ca.caFile, caFile);
     await certificates.look();
     assert.equal(destroy.mock.callCount(), 0);
-    c.send(a, b.address, numbered(2));
+    c.send(a, b.address, numberedMessage(2));
     await b.recorder.until(() => b.recorder.received.length === 2);
   });
 });

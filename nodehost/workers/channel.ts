@@ -4,15 +4,15 @@
  * Invariants: calls are served in order: when a call's message arrives, its handler runs synchronously up to its first
  * `await`. Every call ends: with an answer, with an error, or by `end`, after which new calls fail.
  */
-import { type Answer, packThrown, type Thrown, unpackThrown } from "./protocol.js";
+import { type Answer, packThrown, type SerializedError, unpackThrown } from "./protocol.js";
 
 /** Messages between the two ends. */
 export type Message<Request> =
   /** `signal` is "live" if the call can be canceled, or the reason if it is canceled already. */
-  | { readonly call: number; readonly request: Request; readonly signal: "none" | "live" | Thrown }
-  | { readonly canceled: number; readonly reason: Thrown }
+  | { readonly call: number; readonly request: Request; readonly signal: "none" | "live" | SerializedError }
+  | { readonly canceled: number; readonly reason: SerializedError }
   | { readonly answered: number; readonly answer: Answer }
-  | { readonly failed: number; readonly error: Thrown };
+  | { readonly failed: number; readonly error: SerializedError };
 
 type Transfer = { readonly bytes?: Uint8Array };
 
@@ -77,7 +77,7 @@ export class Channel<Out extends Transfer, In> {
     for (const { request, reject } of this.#open.values()) reject(why(request));
   }
 
-  async #serve(call: number, request: In, signal: "none" | "live" | Thrown): Promise<void> {
+  async #serve(call: number, request: In, signal: "none" | "live" | SerializedError): Promise<void> {
     const controller = signal === "none" ? undefined : new AbortController();
     if (controller !== undefined) this.#serving.set(call, controller);
     if (typeof signal === "object") controller?.abort(unpackThrown(signal));

@@ -3,7 +3,7 @@
  * machine's requests to the sink, the files or the source of the engine.
  */
 import type { SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/index.js";
-import { type Answer, ownBytes, type StreamRequest } from "./protocol.js";
+import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";
 
 export class HostStream {
   readonly #sink: SnapshotSink | undefined;
@@ -43,7 +43,7 @@ export class HostStream {
     else if (request.to === "addFile") await this.#files?.addFile(request.fileId, request.path, request.metadata);
     else {
       const step = await this.#chunks?.next();
-      if (step !== undefined && step.done !== true) return { bytes: ownBytes(step.value) };
+      if (step !== undefined && step.done !== true) return { bytes: copyToOwnBuffer(step.value) };
     }
     return {};
   }

@@ -8,29 +8,29 @@
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { copyResult, type Machine, type Result, resultsProblem, type SmEntry } from "../rsm/index.js";
-import { type Answer, copyIfView, InvalidResultError, type MachineRequest } from "./protocol.js";
+import { copyResult, type Result, resultsProblem, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
+import { type Answer, copyIfView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
-import { type AskHost, ThreadSink, threadSource } from "./thread-streams.js";
+import { type SendStreamRequest, ThreadSink, threadSource } from "./thread-streams.js";
 
 const BATCH_ENTRIES_MAX = 256;
 
-export interface HostedMachineParts {
-  readonly machine: Machine;
-  readonly ask: AskHost;
+export interface WorkerStateMachineRunnerParts {
+  readonly machine: StateMachineWithKind;
+  readonly ask: SendStreamRequest;
   readonly now: () => TimeMs;
   /** Called before each part of a batch, with the number of entries applied so far. */
   readonly onEntry: (applied: number) => void;
 }
 
-export class HostedMachine {
-  readonly #parts: HostedMachineParts;
+export class WorkerStateMachineRunner {
+  readonly #parts: WorkerStateMachineRunnerParts;
   readonly #prepared = new Map<number, unknown>();
   /** Number of entries that a state machine with batches is likely to apply within `workerAnswerMs`. */
   #batchMax: number;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(parts: HostedMachineParts) {
+  constructor(parts: WorkerStateMachineRunnerParts) {
     this.#parts = parts;
     this.#batchMax = this.#takesBatches ? BATCH_ENTRIES_MAX : 1;
   }
@@ -40,7 +40,7 @@ export class HostedMachine {
   }
 
   /** Serves one request of the host. The state machine is called synchronously, before any `await`. */
-  async serve(request: MachineRequest, signal: AbortSignal): Promise<Answer> {
+  async serve(request: StateMachineRequest, signal: AbortSignal): Promise<Answer> {
     const { kind, machine } = this.#parts.machine;
     switch (request.to) {
       case "update":

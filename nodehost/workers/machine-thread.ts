@@ -5,12 +5,12 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
-import { failureText, type Machine, missingMethods } from "../rsm/index.js";
+import { failureText, missingMethods, type StateMachineWithKind } from "../rsm/index.js";
 import { Channel } from "./channel.js";
-import { HostedMachine } from "./hosted-machine.js";
-import type { Answer, MachineRequest, StreamRequest, ThreadSetup } from "./protocol.js";
+import { WorkerStateMachineRunner } from "./hosted-machine.js";
+import type { Answer, StateMachineRequest, StreamRequest, ThreadSetup } from "./protocol.js";
 
-type CreateRequest = Extract<MachineRequest, { readonly to: "create" }>;
+type CreateRequest = Extract<StateMachineRequest, { readonly to: "create" }>;
 
 const setup: ThreadSetup = workerData;
 const { now } = createRealEnv();
@@ -35,7 +35,10 @@ function invalidApp(what: string): OpError {
   return new OpError("DL_ERR_APP_INVALID", `${setup.module}: ${what}`);
 }
 
-function isMachine(made: { readonly kind: Machine["kind"]; readonly machine: unknown }): made is Machine {
+function isMachine(made: {
+  readonly kind: StateMachineWithKind["kind"];
+  readonly machine: unknown;
+}): made is StateMachineWithKind {
   return missingMethods(made.kind, made.machine).length === 0;
 }
 
@@ -43,13 +46,13 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
   const loading = loadFactory();
   // Ignore a load error here, because every request that creates a state machine reports it.
   loading.catch(() => {});
-  const machines = new Map<number, HostedMachine>();
+  const machines = new Map<number, WorkerStateMachineRunner>();
   const create = async ({ machine: id, kind, shardId, replicaId, place }: CreateRequest): Promise<Answer> => {
     const made = { kind, machine: await (await loading)(shardId, replicaId, place) };
     if (!isMachine(made)) {
       throw invalidApp(`what it makes has no ${missingMethods(kind, made.machine).join(", ")}, as kind "${kind}" must`);
     }
-    const machine = new HostedMachine({
+    const machine = new WorkerStateMachineRunner({
       machine: made,
       now,
       ask: (request) => channel.call(request),
@@ -60,7 +63,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
     machines.set(id, machine);
     return { value: machine.hasHash };
   };
-  const serve = (request: MachineRequest, signal: AbortSignal): Promise<Answer> => {
+  const serve = (request: StateMachineRequest, signal: AbortSignal): Promise<Answer> => {
     if (request.to === "create") return create(request);
     const machine = machines.get(request.machine);
     if (machine === undefined) return Promise.reject(new OpError("DL_ERR_SHARD_CLOSED"));
@@ -70,7 +73,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
     setup.running[0] = 0;
     return answer;
   };
-  const channel = new Channel<StreamRequest, MachineRequest>({
+  const channel = new Channel<StreamRequest, StateMachineRequest>({
     post: (message, transfer) => port.postMessage(message, transfer),
     serve,
   });

@@ -9,7 +9,7 @@
 import { detailOf, type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import { stackOf } from "../../shared/text/thrown.js";
-import type { Machine, MachinePlace, SnapshotFileInfo } from "../rsm/index.js";
+import type { MachinePlace, SnapshotFileInfo, StateMachineWithKind } from "../rsm/index.js";
 
 /** Parameters of a new thread. */
 export interface ThreadSetup {
@@ -24,10 +24,10 @@ export interface ThreadSetup {
 }
 
 /** A request of the host to one state machine. */
-export type MachineRequest = { readonly machine: number; readonly bytes?: Uint8Array } & (
+export type StateMachineRequest = { readonly machine: number; readonly bytes?: Uint8Array } & (
   | {
       readonly to: "create";
-      readonly kind: Machine["kind"];
+      readonly kind: StateMachineWithKind["kind"];
       readonly shardId: number;
       readonly replicaId: number;
       readonly place: MachinePlace;
@@ -55,7 +55,7 @@ export interface Answer {
 }
 
 /** A thrown value: an OpError, another error, or anything else as text. */
-export type Thrown =
+export type SerializedError =
   | { readonly code: ErrorCode; readonly detail: string; readonly outcome: Outcome; readonly stack: string }
   | { readonly name: string; readonly message: string; readonly system: string | undefined; readonly stack: string }
   | { readonly text: string };
@@ -66,7 +66,7 @@ export type Thrown =
  */
 export class InvalidResultError extends Error {}
 
-export function packThrown(error: unknown): Thrown {
+export function packThrown(error: unknown): SerializedError {
   if (isOpError(error)) {
     const { code, outcome } = error;
     return { code, outcome, detail: detailOf(error), stack: stackOf(error) };
@@ -77,7 +77,7 @@ export function packThrown(error: unknown): Thrown {
 }
 
 /** Restores everything that a host checks or logs: code, name, message, stack, and system codes such as EIO. */
-export function unpackThrown(thrown: Thrown): unknown {
+export function unpackThrown(thrown: SerializedError): unknown {
   if ("text" in thrown) return thrown.text;
   if ("outcome" in thrown) {
     const { code, detail, outcome, stack } = thrown;
@@ -92,11 +92,11 @@ export function unpackThrown(thrown: Thrown): unknown {
 }
 
 /** Copies the bytes, because transferring a view would transfer its whole buffer. */
-export function ownBytes(bytes: Uint8Array): Uint8Array {
+export function copyToOwnBuffer(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }
 
 /** Copies a view before it is cloned, because cloning it would clone its whole buffer. */
 export function copyIfView(value: unknown): unknown {
-  return isBytes(value) && value.length < value.buffer.byteLength ? ownBytes(value) : value;
+  return isBytes(value) && value.length < value.buffer.byteLength ? copyToOwnBuffer(value) : value;
 }

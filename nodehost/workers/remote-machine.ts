@@ -8,7 +8,6 @@ import { LIMITS } from "../../shared/limits.js";
 import {
   type ConcurrentStateMachine,
   EntryFailure,
-  type Machine,
   MachineLost,
   type MachinePlace,
   type OnDiskStateMachine,
@@ -19,14 +18,15 @@ import {
   type SnapshotSink,
   type SnapshotSource,
   type StateMachine,
+  type StateMachineWithKind,
 } from "../rsm/index.js";
 import { HostStream } from "./host-stream.js";
 import { type Answer, copyIfView } from "./protocol.js";
 import { packEntries, unpackEntries, unpackResults } from "./records.js";
-import type { MachineThread, MachineThreads } from "./threads.js";
+import type { StateMachineThread, StateMachineThreadPool } from "./threads.js";
 
 export interface RemoteReplica {
-  readonly kind: Machine["kind"];
+  readonly kind: StateMachineWithKind["kind"];
   readonly shardId: number;
   readonly replicaId: number;
   readonly place: MachinePlace;
@@ -47,16 +47,16 @@ class Prepared {
 
 const NOTHING_PREPARED = 0;
 
-export class RemoteMachine {
+export class WorkerStateMachineProxy {
   /** Resolves if this state machine is lost because another state machine has crashed the thread that they share. */
   readonly lost: Promise<void>;
-  readonly #thread: MachineThread;
+  readonly #thread: StateMachineThread;
   readonly #machine: number;
   #prepared = NOTHING_PREPARED;
   #hasHash = false;
   #lookups = 0;
 
-  private constructor(thread: MachineThread) {
+  private constructor(thread: StateMachineThread) {
     let onLost = (): void => {};
     this.lost = new Promise((resolve) => {
       onLost = resolve;
@@ -68,8 +68,8 @@ export class RemoteMachine {
   /**
    * Creates the state machine in a worker thread. Rejects with DL_ERR_APP_INVALID, or with the error of the factory.
    */
-  static async create(threads: MachineThreads, replica: RemoteReplica): Promise<RemoteMachine> {
-    const remote = new RemoteMachine(threads.choose());
+  static async create(threads: StateMachineThreadPool, replica: RemoteReplica): Promise<WorkerStateMachineProxy> {
+    const remote = new WorkerStateMachineProxy(threads.choose());
     try {
       const { value } = await remote.#thread.call({ machine: remote.#machine, to: "create", ...replica });
       remote.#hasHash = value === true;

@@ -5,23 +5,23 @@
 import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotFiles, SnapshotSink } from "../rsm/index.js";
-import { type Answer, ownBytes, type StreamRequest } from "./protocol.js";
+import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";
 
 const CHUNK_BYTES = LIMITS.workerChunkBytesMax;
 const NO_METADATA = new Uint8Array(0);
 
 /** Sends a request to the host's end of a stream. */
-export type AskHost = (request: StreamRequest) => Promise<Answer>;
+export type SendStreamRequest = (request: StreamRequest) => Promise<Answer>;
 
 /** Collects small writes into chunks. Call `finish` after the state machine has written everything. */
 export class ThreadSink implements SnapshotSink, SnapshotFiles {
-  readonly #ask: AskHost;
+  readonly #ask: SendStreamRequest;
   readonly #stream: number;
   #chunk = new Uint8Array(0);
   #used = 0;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(ask: AskHost, stream: number) {
+  constructor(ask: SendStreamRequest, stream: number) {
     this.#ask = ask;
     this.#stream = stream;
   }
@@ -39,7 +39,7 @@ export class ThreadSink implements SnapshotSink, SnapshotFiles {
   }
 
   async addFile(fileId: number, path: string, metadata: Uint8Array = NO_METADATA): Promise<void> {
-    await this.#ask({ to: "addFile", stream: this.#stream, fileId, path, metadata: ownBytes(metadata) });
+    await this.#ask({ to: "addFile", stream: this.#stream, fileId, path, metadata: copyToOwnBuffer(metadata) });
   }
 
   /** Sends the rest. Rejects if any write failed, even if the state machine ignored the error. */
@@ -61,7 +61,7 @@ export class ThreadSink implements SnapshotSink, SnapshotFiles {
   }
 }
 
-export async function* threadSource(ask: AskHost, stream: number): AsyncGenerator<Uint8Array> {
+export async function* threadSource(ask: SendStreamRequest, stream: number): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { bytes } = await ask({ to: "next", stream });
     if (bytes === undefined) return;

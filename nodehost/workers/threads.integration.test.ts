@@ -8,19 +8,19 @@ import { LIMITS } from "../../shared/limits.js";
 import { block, drain, hasCode, rig, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { MachineFailure, MachineLost, type StateMachine } from "../rsm/index.js";
-import { RemoteMachine } from "./remote-machine.js";
-import { MachineThreads } from "./threads.js";
+import { WorkerStateMachineProxy } from "./remote-machine.js";
+import { StateMachineThreadPool } from "./threads.js";
 
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url).href;
 const COMMAND = new TextEncoder();
 
-function threadsOf(threadsMax: number, heapMiB?: number): MachineThreads {
-  return new MachineThreads({ module: MODULE, exportName: "create", threadsMax, heapMiB });
+function threadsOf(threadsMax: number, heapMiB?: number): StateMachineThreadPool {
+  return new StateMachineThreadPool({ module: MODULE, exportName: "create", threadsMax, heapMiB });
 }
 
-async function make(threads: MachineThreads): Promise<StateMachine> {
+async function make(threads: StateMachineThreadPool): Promise<StateMachine> {
   const replica = { kind: "memory", shardId: SHARD, replicaId: 1, place: { dataDir: "" } } as const;
-  return (await RemoteMachine.create(threads, replica)).memory();
+  return (await WorkerStateMachineProxy.create(threads, replica)).memory();
 }
 
 test("machines are spread over the allowed threads, each of which ends with its last machine", async () => {
@@ -62,7 +62,7 @@ test("the number of lookups that wait for a busy thread is bounded", async () =>
 });
 
 test("a module without a factory leaves no thread", async () => {
-  const threads = new MachineThreads({ module: MODULE, exportName: "no", threadsMax: 1, heapMiB: undefined });
+  const threads = new StateMachineThreadPool({ module: MODULE, exportName: "no", threadsMax: 1, heapMiB: undefined });
   await assert.rejects(make(threads), hasCode("DL_ERR_APP_INVALID"));
   assert.equal(threads.size, 0);
 });

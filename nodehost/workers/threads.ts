@@ -13,7 +13,7 @@ import { OpError } from "../../shared/errors.js";
 import { MachineLost } from "../rsm/index.js";
 import { Channel } from "./channel.js";
 import type { HostStream } from "./host-stream.js";
-import type { Answer, MachineRequest, StreamRequest } from "./protocol.js";
+import type { Answer, StateMachineRequest, StreamRequest } from "./protocol.js";
 
 export interface ThreadsOptions {
   /** See ThreadSetup. */
@@ -24,9 +24,9 @@ export interface ThreadsOptions {
   readonly heapMiB: number | undefined;
 }
 
-export class MachineThreads {
+export class StateMachineThreadPool {
   readonly #options: ThreadsOptions;
-  readonly #threads = new Set<MachineThread>();
+  readonly #threads = new Set<StateMachineThread>();
 
   constructor(options: ThreadsOptions) {
     this.#options = options;
@@ -38,18 +38,18 @@ export class MachineThreads {
   }
 
   /** Returns the thread for the next state machine, which must call `enter` on it immediately. */
-  choose(): MachineThread {
+  choose(): StateMachineThread {
     const [emptiest] = [...this.#threads].sort((a, b) => a.size - b.size);
     if (emptiest !== undefined && this.#threads.size >= this.#options.threadsMax) return emptiest;
-    const thread = new MachineThread(this.#options, () => this.#threads.delete(thread));
+    const thread = new StateMachineThread(this.#options, () => this.#threads.delete(thread));
     this.#threads.add(thread);
     return thread;
   }
 }
 
-export class MachineThread {
+export class StateMachineThread {
   readonly #worker: Worker;
-  readonly #channel: Channel<MachineRequest, StreamRequest>;
+  readonly #channel: Channel<StateMachineRequest, StreamRequest>;
   /** Shared with the thread, and readable after it has died; see `ThreadSetup.running`. */
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   /** The state machines in this thread, with the callback for a lost state machine. */
@@ -113,7 +113,7 @@ export class MachineThread {
   }
 
   /** Sends a request to the thread. The thread keeps the process alive only while a call is open. */
-  async call(request: MachineRequest, signal?: AbortSignal): Promise<Answer> {
+  async call(request: StateMachineRequest, signal?: AbortSignal): Promise<Answer> {
     if (this.#calls === 0) this.#worker.ref();
     this.#calls += 1;
     try {
@@ -149,7 +149,7 @@ export class MachineThread {
     this.#onEnd();
     const failed = this.#failed();
     const [running = 0] = this.#running;
-    const isRead = ({ machine, to }: MachineRequest): boolean => to === "lookup" && machine === -running;
+    const isRead = ({ machine, to }: StateMachineRequest): boolean => to === "lookup" && machine === -running;
     this.#channel.end((request) => {
       return failed.has(request.machine) || isRead(request) ? error : new MachineLost();
     });

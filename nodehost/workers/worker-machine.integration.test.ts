@@ -9,7 +9,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
 import { ListMachine } from "../../test/kit/workers/worker-machines.js";
 import { encodeKvCommand, kvBytes } from "../apps/index.js";
-import { type App, type Machine, MachineFailure, STATE_MARK } from "../rsm/index.js";
+import { type App, MachineFailure, STATE_HASH_COMMAND, type StateMachineWithKind } from "../rsm/index.js";
 import { kitDirectories } from "../testkit/kit-directories.js";
 import { checkStateMachine } from "../testkit/machine-kit.js";
 import { workerMachine } from "./index.js";
@@ -17,7 +17,7 @@ import { workerMachine } from "./index.js";
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url);
 
 /** Applies the commands in blocks of `size` and returns everything observable: results, state, failure. */
-async function play(machine: Machine, commands: readonly string[], size: number): Promise<unknown> {
+async function play(machine: StateMachineWithKind, commands: readonly string[], size: number): Promise<unknown> {
   const { rsm, sink }: Rig = rig(machine);
   for (let at = 0; at < commands.length; at += size) {
     rsm.enqueue([
@@ -92,7 +92,7 @@ test("the results of a slow batch arrive in parts", async () => {
 test("the state is hashed at a mark, and for reports when the thread has replied", async () => {
   const { rsm } = rig({ kind: "memory", machine: await workerMachine(MODULE)(SHARD, 1) });
   const builder = new BlockBuilder();
-  builder.add(EntryType.Noop, key(9), STATE_MARK);
+  builder.add(EntryType.Noop, key(9), STATE_HASH_COMMAND);
   rsm.enqueue([
     block(1, [{ cmd: "a" }, { cmd: "b" }]),
     sealBlock(builder.finish(), { shardId: SHARD, firstIndex: 3, term: 1 }),

@@ -6,15 +6,15 @@ import { availableParallelism } from "node:os";
 import { OpError } from "../../shared/errors.js";
 import type {
   ConcurrentStateMachineFactory,
-  Machine,
   OnDiskStateMachineFactory,
   StateMachineFactory,
+  StateMachineWithKind,
 } from "../rsm/index.js";
-import { RemoteMachine } from "./remote-machine.js";
-import { MachineThreads } from "./threads.js";
+import { WorkerStateMachineProxy } from "./remote-machine.js";
+import { StateMachineThreadPool } from "./threads.js";
 
 /** How state machines run in worker threads. */
-export interface WorkerMachineOptions<Kind extends Machine["kind"] = Machine["kind"]> {
+export interface WorkerMachineOptions<Kind extends StateMachineWithKind["kind"] = StateMachineWithKind["kind"]> {
   /** Kind of machine that the factory makes: StateMachine (default), ConcurrentStateMachine or OnDiskStateMachine. */
   readonly kind?: Kind;
   /** Name of the exported factory in the module. Default "create". */
@@ -55,14 +55,14 @@ export function workerMachine(
   checkCount("threads", threads);
   if (options.heapMiB !== undefined) checkCount("heapMiB", options.heapMiB);
   if (options.heapMiB !== undefined) warnIfOverridden();
-  const pool = new MachineThreads({
+  const pool = new StateMachineThreadPool({
     module: module.href,
     exportName,
     threadsMax: threads,
     heapMiB: options.heapMiB,
   });
-  const create = (shardId: number, replicaId: number, place = NO_PLACE): Promise<RemoteMachine> =>
-    RemoteMachine.create(pool, { kind, shardId, replicaId, place });
+  const create = (shardId: number, replicaId: number, place = NO_PLACE): Promise<WorkerStateMachineProxy> =>
+    WorkerStateMachineProxy.create(pool, { kind, shardId, replicaId, place });
   const memory: StateMachineFactory = async (shardId, replicaId) => (await create(shardId, replicaId)).memory();
   const concurrent: ConcurrentStateMachineFactory = async (shardId, replicaId) =>
     (await create(shardId, replicaId)).concurrent();

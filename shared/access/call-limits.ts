@@ -13,7 +13,7 @@ import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
-import { type CallBytes, CallMemory } from "../wire/call-memory.js";
+import { CallMemory, type CallMemoryAccount } from "../wire/call-memory.js";
 import { statusOf } from "../wire/grpc-status.js";
 import { pingWhileClosing } from "./closing-session.js";
 
@@ -46,7 +46,7 @@ interface Seen {
 export class CallLimits {
   readonly #env: Pick<Env, "timers" | "logger">;
   readonly #memory: CallMemory;
-  readonly #calls = new WeakMap<Metadata, CallBytes>();
+  readonly #calls = new WeakMap<Metadata, CallMemoryAccount>();
   readonly #connections = new Map<Http2Session, Seen>();
   /** Number of open calls by connection. */
   readonly #openCalls = new Map<Http2Session, number>();
@@ -108,7 +108,7 @@ export class CallLimits {
   }
 
   /** Returns the memory accounting of a call. The call is identified by the metadata object that its handler gets. */
-  of(metadata: Metadata): CallBytes | undefined {
+  of(metadata: Metadata): CallMemoryAccount | undefined {
     return this.#calls.get(metadata);
   }
 
@@ -184,7 +184,7 @@ const FRAME_HEAD_BYTES = 5;
  * Decompresses a request. The output is counted against the memory limit while it is produced, because a small
  * compressed request may become very large.
  */
-async function unpack(packed: Buffer, encoding: "gzip" | "deflate", bytes: CallBytes): Promise<Buffer> {
+async function unpack(packed: Buffer, encoding: "gzip" | "deflate", bytes: CallMemoryAccount): Promise<Buffer> {
   const unpacker = encoding === "gzip" ? createGunzip() : createInflate();
   unpacker.end(packed);
   const parts: Buffer[] = [];

@@ -6,7 +6,7 @@ import { type ChannelCredentials, type ChannelOptions, credentials, experimental
 import { type ClientEnv, createPlainEnv, REAL_CLIENT_ENV } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
 import { isSocketAddress, parseHostPort } from "../input/host-port.js";
-import type { Names } from "../input/option-names.js";
+import type { OptionNames } from "../input/option-names.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 import { OptionCheck } from "./option-check.js";
@@ -46,8 +46,8 @@ export interface OwnHost {
  */
 const NO_NAME = "address.invalid";
 
-const ACCESS_OPTIONS: Names<ClientAccess> = { tls: true, token: true };
-const TLS_OPTIONS: Names<ClientTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
+const ACCESS_OPTIONS: OptionNames<ClientAccess> = { tls: true, token: true };
+const TLS_OPTIONS: OptionNames<ClientTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
 
 function isAccess(access: ClientAccess | Access): access is Access {
   return typeof Object(access).channel === "function";

@@ -2,7 +2,7 @@
 import type { Http2Session } from "node:http2";
 
 /** The part of a session that the keepalive of grpc-js uses. */
-export interface Pinging {
+export interface PingableSession {
   ping(done: (error: Error | null) => void): boolean;
 }
 
@@ -12,7 +12,7 @@ export interface Pinging {
  * so that frame is sent in place of the ping.
  */
 export function pingWhileClosing(session: Http2Session): void {
-  const pinging: Pinging = session;
+  const pinging: PingableSession = session;
   const ping = pinging.ping.bind(session);
   pinging.ping = (done) => {
     if (!session.closed) return ping(done);

@@ -7,7 +7,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { PeerCertificate, TLSSocket } from "node:tls";
 import type { Env } from "../env/env.js";
-import { hasExpired, intermediatesOf, isTrusted, type Material } from "../tls/index.js";
+import { hasExpired, intermediatesOf, isTrusted, type TlsMaterial } from "../tls/index.js";
 
 /** A connection is closed this long before its certificate expires, so that the client presents its renewed one. */
 const RENEW_AHEAD_MS = 20_000;
@@ -62,7 +62,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
   }
 
   /** Stops trusting certificates that chain to no CA of `material`. Returns the connections that relied on them. */
-  distrust(material: Material): Key[] {
+  distrust(material: TlsMaterial): Key[] {
     const lost: Key[] = [];
     const known = [...this.#intermediates.values()];
     for (const [key, connection] of this.#open) {

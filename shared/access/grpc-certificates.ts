@@ -1,6 +1,6 @@
 /** Provides certificates to grpc-js, so that new connections always use the current files. */
 import type { experimental } from "@grpc/grpc-js";
-import type { Certificates, Material } from "../tls/index.js";
+import type { Certificates, TlsMaterial } from "../tls/index.js";
 
 type Provider = experimental.CertificateProvider;
 type CaListener = Parameters<Provider["addCaCertificateListener"]>[0];
@@ -33,7 +33,7 @@ export class GrpcCertificates implements Provider {
     this.#remove(listener);
   }
 
-  #add(key: object, tell: (material: Material) => void): void {
+  #add(key: object, tell: (material: TlsMaterial) => void): void {
     this.#ends.set(key, this.#certificates.follow(tell));
     // Must be asynchronous: grpc-js ignores certificates that it receives before `add…Listener` has returned.
     queueMicrotask(() => tell(this.#certificates.current));

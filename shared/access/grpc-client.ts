@@ -23,11 +23,11 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { OpError } from "../errors.js";
-import type { Certificates, Material } from "../tls/index.js";
+import type { Certificates, TlsMaterial } from "../tls/index.js";
 import { CHANNEL_OPTIONS } from "../wire/channel.js";
 import { statusOf } from "../wire/grpc-status.js";
 import type { Access } from "./client.js";
-import { type Pinging, pingWhileClosing } from "./closing-session.js";
+import { type PingableSession, pingWhileClosing } from "./closing-session.js";
 
 const CONNECT_MS = 10_000;
 /** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */
@@ -158,7 +158,7 @@ export class GrpcClient extends Client {
    * that was written before them, so on a slow link they can be late although the peer is alive.
    */
   #keepWhileMoving(transport: Transport): Transport {
-    const session: Pinging = transport.session;
+    const session: PingableSession = transport.session;
     const ping = session.ping.bind(session);
     let polls: NodeJS.Timeout | undefined;
     session.ping = (done) => {
@@ -202,7 +202,7 @@ export class GrpcClient extends Client {
   }
 }
 
-function isRenewed(identity: Certificates, before: Material): boolean {
+function isRenewed(identity: Certificates, before: TlsMaterial): boolean {
   return identity.current !== before && String(identity.current.pem.cert) !== String(before.pem.cert);
 }
 

@@ -40,7 +40,7 @@ export async function listen(server: Server, wanted: string): Promise<HttpServer
  * Such a domain is public and contains a dot. So a name with a dot is accepted only if it is configured, is an IP
  * address, or ends in `.localhost`.
  */
-export function isOwnName(asked: string, configured: readonly string[]): boolean {
+export function isAllowedHostName(asked: string, configured: readonly string[]): boolean {
   const nameOf = (address: string): string =>
     (parseHostPort(address)?.host ?? address).toLowerCase().replace(/\.$/, "");
   const name = nameOf(asked).replace(/^\[|\]$/g, "");

@@ -2,10 +2,10 @@
  * Warns about options of a client that have no effect. It does not refuse them, because callers may pass an object that
  * has other fields besides the options. Clients have no logger, so the warnings go to `process.emitWarning`.
  */
-import { ignoredText, type Names, unknownFields } from "../input/option-names.js";
+import { ignoredOptionWarning, type OptionNames, unknownFields } from "../input/option-names.js";
 
 /** The options that every call has. */
-export const CALL_OPTIONS: Names<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };
+export const CALL_OPTIONS: OptionNames<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };
 
 /** Maximum number of distinct warnings. It bounds the memory use if a caller's field names vary with its data. */
 const WARNINGS_MAX = 100;
@@ -27,7 +27,7 @@ export class OptionCheck {
     for (const name in options) {
       if (names[name] === true || Reflect.get(options, name) === undefined || !this.#isNew(name)) continue;
       const field = unknownFields(prefix, options, names).find((found) => found.name === `${prefix}${name}`);
-      if (field !== undefined) emit(ignoredText(this.#client, field));
+      if (field !== undefined) emit(ignoredOptionWarning(this.#client, field));
     }
   }
 

@@ -32,17 +32,17 @@ import { OpError } from "../errors.js";
 import {
   type Caller,
   type Certificates,
+  callerForToken,
   callerOf,
-  callerWith,
-  covers,
+  hasRemovedCa,
   isRole,
-  type Material,
   type MutualTls,
   openCertificates,
   openTokens,
   type Role,
+  roleIncludes,
+  type TlsMaterial,
   type Tokens,
-  trustsLess,
 } from "../tls/index.js";
 import { statusOf } from "../wire/grpc-status.js";
 import { type Connection, Connections, validCertificate } from "./connections.js";
@@ -73,7 +73,7 @@ const ROLE_KEY = "drumline-role";
  */
 export function demandRole(metadata: Metadata, needed: Role, what: string): void {
   const [role] = metadata.get(ROLE_KEY).map(String);
-  if (role === undefined || (isRole(role) && covers(role, needed))) return;
+  if (role === undefined || (isRole(role) && roleIncludes(role, needed))) return;
   const [name = ""] = metadata.get(CALLER_KEY).map(String);
   const detail = `${what} needs role ${needed}; ${decodeURIComponent(name)} has role ${role}`;
   throw new OpError("DL_ERR_PERMISSION_DENIED", detail);
@@ -94,7 +94,7 @@ type Shown = { readonly token: string } | { readonly connection: Connection } | 
 type Review = () => void;
 
 /** An HTTP request that the guard has authorized. Call `end` when the request is finished. */
-export interface Admission {
+export interface AuthorizedRequest {
   readonly caller: Caller;
   end(): void;
 }
@@ -117,7 +117,7 @@ export class Guard {
   /** The open gRPC connections (`#sessions`) and the open HTTPS connections (`#sockets`). */
   readonly #sessions: Connections<Http2Session>;
   readonly #sockets: Connections<Socket>;
-  #material: Material;
+  #material: TlsMaterial;
 
   /**
    * Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. Close the guard together with its server.
@@ -183,13 +183,13 @@ export class Guard {
     { headers: { authorization }, socket }: IncomingMessage,
     role: Role,
     onLost: (error: OpError) => void,
-  ): Admission {
+  ): AuthorizedRequest {
     const shown = shownOf(authorization, this.#sockets.of(socket));
     const caller = this.#callerOf(shown);
-    if (caller === undefined || !covers(caller.role, role)) throw refusalOf("this request", role, caller);
+    if (caller === undefined || !roleIncludes(caller.role, role)) throw refusalOf("this request", role, caller);
     const review: Review = () => {
       const current = this.#callerOf(shown);
-      if (current === undefined || !covers(current.role, role)) onLost(refusalOf("this request", role, current));
+      if (current === undefined || !roleIncludes(current.role, role)) onLost(refusalOf("this request", role, current));
       else if (current.name !== caller.name) onLost(callerChanged());
     };
     this.#streams.add(review);
@@ -205,10 +205,10 @@ export class Guard {
    * Handles changed certificate files. If a CA was removed, its clients must do a new handshake, which cannot resume an
    * earlier TLS session.
    */
-  #onRenewal(material: Material): void {
+  #onRenewal(material: TlsMaterial): void {
     const before = this.#material;
     this.#material = material;
-    if (!trustsLess(material, before)) return;
+    if (!hasRemovedCa(material, before)) return;
     this.#sessions.distrust(material);
     const sockets = this.#sockets.distrust(material);
     this.#review();
@@ -233,7 +233,7 @@ export class Guard {
         call.sendStatus(statusOf(error));
       };
       const mayCall = (caller: Caller | undefined): caller is Caller =>
-        caller !== undefined && role !== undefined && covers(caller.role, role);
+        caller !== undefined && role !== undefined && roleIncludes(caller.role, role);
       let review: Review | undefined;
       let isEnded = false;
       const onCancel = (): void => {
@@ -281,7 +281,8 @@ export class Guard {
 
   #callerOf(shown: Shown): Caller | undefined {
     if (shown === undefined) return undefined;
-    if ("token" in shown) return this.#tokens === undefined ? undefined : callerWith(shown.token, this.#tokens.current);
+    if ("token" in shown)
+      return this.#tokens === undefined ? undefined : callerForToken(shown.token, this.#tokens.current);
     const certificate = validCertificate(shown.connection, this.#env);
     return certificate && callerOf(certificate);
   }

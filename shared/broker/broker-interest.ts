@@ -11,7 +11,7 @@ export interface Interest {
   readonly queue: string | undefined;
 }
 
-export interface Matched<T> {
+export interface MatchedSubscriptions<T> {
   readonly plain: readonly T[];
   /** One list per queue name. Exactly one member of each list gets the message. */
   readonly queues: readonly (readonly T[])[];
@@ -26,7 +26,7 @@ const CACHED_SUBJECTS_MAX = 4096;
 
 export class InterestTrie<T extends Interest> {
   readonly #root: Node<T> = emptyNode();
-  readonly #cache = new Map<string, Matched<T>>();
+  readonly #cache = new Map<string, MatchedSubscriptions<T>>();
   #size = 0;
 
   get size(): number {
@@ -67,7 +67,7 @@ export class InterestTrie<T extends Interest> {
     }
   }
 
-  match(subject: string): Matched<T> {
+  match(subject: string): MatchedSubscriptions<T> {
     const known = this.#cache.get(subject);
     if (known !== undefined) return known;
     const found: T[] = [];
@@ -98,7 +98,7 @@ function collect<T>(node: Node<T>, tokens: readonly string[], at: number, found:
   if (same !== undefined) collect(same, tokens, at + 1, found);
 }
 
-function group<T extends Interest>(found: readonly T[]): Matched<T> {
+function group<T extends Interest>(found: readonly T[]): MatchedSubscriptions<T> {
   const plain: T[] = [];
   const queues = new Map<string, T[]>();
   for (const interest of found) {
@@ -120,6 +120,6 @@ export function isBrokerSubject(subject: string): boolean {
 }
 
 /** True for subjects that a `pedantic` client may publish to: valid and without wildcards. */
-export function isLiteral(subject: string): boolean {
+export function isLiteralSubject(subject: string): boolean {
   return isBrokerSubject(subject) && !subject.split(".").some((token) => token === "*" || token === ">");
 }

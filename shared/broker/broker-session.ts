@@ -7,7 +7,7 @@
 import type { Socket } from "node:net";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
-import { type InterestTrie, isBrokerSubject, isLiteral } from "./broker-interest.js";
+import { type InterestTrie, isBrokerSubject, isLiteralSubject } from "./broker-interest.js";
 import { ClientOutput } from "./broker-output.js";
 import {
   CommandParser,
@@ -203,7 +203,8 @@ export class BrokerSession implements CommandSink {
 
   publish(command: PublishCommand): void {
     if (!this.#admitted()) return;
-    if (this.#options?.pedantic === true && !isLiteral(command.subject)) this.#reply("-ERR 'Invalid Publish Subject'");
+    if (this.#options?.pedantic === true && !isLiteralSubject(command.subject))
+      this.#reply("-ERR 'Invalid Publish Subject'");
     this.#owner.route(this, command);
     this.#ok();
   }

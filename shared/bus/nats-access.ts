@@ -42,10 +42,10 @@ export function connectNats(
   settings: NatsSettings,
   options: Pick<NatsBusOptions, "servers" | "findServers" | "env" | "name">,
 ): Bus {
-  let access = natsAccess(settings);
+  let access = loadNatsCredentials(settings);
   const renewSecrets = (): typeof access => {
     try {
-      access = natsAccess(settings);
+      access = loadNatsCredentials(settings);
     } catch (error) {
       // Keep the previous credentials: the file may be in the middle of being replaced, and they may still be valid.
       const { logger } = options.env;
@@ -60,7 +60,7 @@ export function connectNats(
  * Reads the credential files and returns the options for the NATS bus. Throws DL_ERR_INVALID_CONFIG, which names the
  * file and its expected content.
  */
-export function natsAccess(settings: NatsSettings): Omit<NatsBusOptions, "servers" | "env" | "name"> {
+export function loadNatsCredentials(settings: NatsSettings): Omit<NatsBusOptions, "servers" | "env" | "name"> {
   const {
     natsUser,
     natsPassword,

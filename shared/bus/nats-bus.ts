@@ -18,7 +18,7 @@ import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { BusCore, type BusLink } from "./bus-core.js";
 import type { Bus } from "./port.js";
-import { identityOf, parseServer, probeServer, type ServerAddress, serverText } from "./server-address.js";
+import { parseServer, probeServer, type ServerAddress, serverIdentityOptions, serverText } from "./server-address.js";
 
 export interface NatsBusOptions {
   /** `nats://host:port`, or several servers of one cluster. The address may contain credentials. */
@@ -200,7 +200,7 @@ class Connector {
     const client = clientOptions(nats, this.#options, { ...server, host: address }, timeoutMs);
     const needsTls = this.#options.tls !== undefined || server.tls;
     if (needsTls && !offersTls) throw new OpError("DL_ERR_TLS", NO_TLS);
-    if (offersTls) client.tls = { ...this.#options.tls, ...identityOf(server) };
+    if (offersTls) client.tls = { ...this.#options.tls, ...serverIdentityOptions(server) };
     try {
       return await nats.connect(client);
     } catch (error) {

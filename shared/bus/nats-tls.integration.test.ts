@@ -11,7 +11,7 @@ import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { type Logger, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { createNatsBus, type NatsTlsOptions } from "./nats-bus.js";
-import { identityOf, parseServer, probeServer } from "./server-address.js";
+import { parseServer, probeServer, serverIdentityOptions } from "./server-address.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
@@ -64,7 +64,7 @@ test("the certificate must have the address or name that the client uses", async
 test("a certificate for localhost is accepted only for addresses of this machine", () => {
   const { certFile } = ca.issue("local", { names: "DNS:localhost" });
   const certificate = new X509Certificate(readFileSync(certFile)).toLegacyObject();
-  const refusal = (host: string) => identityOf({ host }).checkServerIdentity("", certificate);
+  const refusal = (host: string) => serverIdentityOptions({ host }).checkServerIdentity("", certificate);
   for (const host of ["localhost", "127.0.0.1", "::1"]) assert.equal(refusal(host), undefined, host);
   assert.match(refusal("192.0.2.7")?.message ?? "", /does not match certificate's altnames/);
 });

@@ -58,7 +58,7 @@ export function serverText(server: ServerAddress): string {
  * Returns the server's address without credentials, or undefined if it is invalid. `machine` names the machine whose
  * process uses this address. If it is given, it replaces a loopback host name in the result.
  */
-export function publicServer(text: string, machine?: string): string | undefined {
+export function serverWithoutCredentials(text: string, machine?: string): string | undefined {
   try {
     const server = parseServer(text);
     const host = machine !== undefined && isLoopback(server.host) ? machine : server.host;
@@ -79,7 +79,7 @@ export interface ServerIdentity {
  * check `localhost` instead, because an IP address cannot be a TLS server name (RFC 6066). For loopback addresses, a
  * certificate for `localhost` is accepted too.
  */
-export function identityOf({ host }: Pick<ServerAddress, "host">): ServerIdentity {
+export function serverIdentityOptions({ host }: Pick<ServerAddress, "host">): ServerIdentity {
   const check = (_: string, certificate: PeerCertificate): Error | undefined => {
     const error = checkServerIdentity(host, certificate);
     if (error === undefined || !isLoopback(host)) return error;
@@ -167,7 +167,7 @@ function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: Prob
   const read = (file: string | undefined): Buffer | undefined => (file === undefined ? undefined : readFileSync(file));
   try {
     const own = { cert: read(tls?.certFile), key: read(tls?.keyFile) };
-    const secure = connectTls({ socket, ...identityOf(server), ...own, rejectUnauthorized: false });
+    const secure = connectTls({ socket, ...serverIdentityOptions(server), ...own, rejectUnauthorized: false });
     // Closing with unread input would reset the connection, perhaps before the server has finished its handshake.
     return secure.on("secureConnect", () => secure.end()).resume();
   } catch {

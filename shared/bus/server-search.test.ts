@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../env/env.js";
-import { ServerSearch } from "./server-search.js";
+import { NatsServerSwitcher } from "./server-search.js";
 
 const TIMEOUT_MS = 1_000;
 const STEP_MS = 50;
@@ -11,7 +11,7 @@ const STEP_MS = 50;
 function searcher(seed: number, clock: { nowMs: number }) {
   const movedMs: number[] = [];
   const env = { now: () => clock.nowMs, random: seededRandom(seed), logger: silentLogger };
-  return { movedMs, search: new ServerSearch({ move: () => movedMs.push(clock.nowMs) > 0 }, env, "anybody") };
+  return { movedMs, search: new NatsServerSwitcher({ move: () => movedMs.push(clock.nowMs) > 0 }, env, "anybody") };
 }
 
 test("a process moves after the timeout, then backs off, and resets the backoff when a message arrives", () => {

@@ -14,7 +14,7 @@ const MOVES_PER_ROUND = 4;
 const DOUBLINGS_MAX = 2;
 const JITTER = 0.5;
 
-export class ServerSearch {
+export class NatsServerSwitcher {
   readonly #bus: Pick<Bus, "move">;
   readonly #env: Pick<Env, "now" | "random" | "logger">;
   readonly #missed: string;

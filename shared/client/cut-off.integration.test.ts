@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, describe, it, type TestContext } from "node:test";
 import { Metadata } from "@grpc/grpc-js";
-import { FORWARDED } from "../../nodehost/grpc/forwarder.js";
+import { FORWARDED_METADATA_KEY } from "../../nodehost/grpc/forwarder.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { collection, defineObject } from "../../nodehost/objects.js";
 import { TestCa } from "../../test/kit/certificates.js";
@@ -13,7 +13,7 @@ import { kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS, insist } from "../../test/kit/wait.js";
 import { Access, type ClientAccess } from "../access/index.js";
 import { operationCall } from "../objects/operations.js";
-import { BROWSER_MARK, type ObjectCall } from "../objects/port.js";
+import { BROWSER_TYPE_PREFIX, type ObjectCall } from "../objects/port.js";
 import { decodeValue, encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
 import { Connection } from "./hosts/connection.js";
@@ -116,7 +116,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       return assert.fail("no value");
     };
     const denied = { code: "DL_ERR_PERMISSION_DENIED" };
-    const ofPage = { ...ME, type: `${BROWSER_MARK}room`, caller: "ann" };
+    const ofPage = { ...ME, type: `${BROWSER_TYPE_PREFIX}room`, caller: "ann" };
     for (const ask of [answerOf, watched]) {
       assert.equal(await eventually("an answer", () => ask(eve, { ...ME, caller: "ann" })), "eve");
       assert.equal(await ask(web, ofPage), "ann");
@@ -134,7 +134,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
 
     // A host of version 0.3 forwards with this mark alone.
     const marked = new Metadata();
-    marked.set(FORWARDED, "a host");
+    marked.set(FORWARDED_METADATA_KEY, "a host");
     const hostAt = (to: string): HostClient => {
       const access = new Access({ tls: mutualTls });
       return closing(t, new HostClient(to, access, new HostLink(new Connection(to, access), marked)));

@@ -3,15 +3,15 @@
 export { askHost } from "./hosts/ask-host.js";
 export { SilenceError } from "./hosts/call-stream.js";
 export { Connection } from "./hosts/connection.js";
-export { checkUint, HostLink, limitOf } from "./hosts/host-link.js";
+export { checkUint, createCallLimit, HostLink } from "./hosts/host-link.js";
 export { HostRanking } from "./hosts/host-ranking.js";
-export { Newest } from "./hosts/newest.js";
-export { canRetryOnAnotherHost, isOfShard } from "./hosts/retry.js";
+export { LatestValueBuffer } from "./hosts/newest.js";
+export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
 // `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the question goes through another host.
 export {
   CONNECT_MS as ASK_MS,
   DEFAULT_TIMEOUT_MS,
   GRACE_MS,
-  RESPONSE_MS as RELAY_MS,
+  HEALTHY_RESPONSE_MS as RELAY_MS,
   SILENCE_MS,
 } from "./hosts/timing.js";

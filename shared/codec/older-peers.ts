@@ -16,7 +16,7 @@ import { hex32 } from "./mix.js";
  * The fixed phrases. Each phrase begins the detail of an error, unless its comment says otherwise. A parameter `method`
  * has the form "type.name".
  */
-export const PHRASES = {
+export const STABLE_ERROR_PHRASES = {
   unknownType: (type: string) => `there is no object "${type}"`,
   unknownMember: (type: string, kind: "command or query" | "query" | "collection" | "index", name: string) =>
     `"${type}" has no ${kind} "${name}"`,
@@ -77,8 +77,8 @@ export function restoreSourceOf(reason: string): string {
 }
 
 /** True for the stored failure of a restore whose restored keyspace may still exist. */
-export function isCopyGivenUp(failure: string): boolean {
-  return failure.startsWith(PHRASES.copyGivenUp);
+export function isAbandonedRestoreFailure(failure: string): boolean {
+  return failure.startsWith(STABLE_ERROR_PHRASES.copyGivenUp);
 }
 
 /** True for the reported fault of a replica whose state machine has failed. */
@@ -90,8 +90,8 @@ export function isFenced(fault: string): boolean {
  * True if `error` is the stored error of a task that was stopped while the source code of its object type had the hash
  * `code`.
  */
-export function wasStoppedWith(error: string, code: number): boolean {
-  return error.endsWith(PHRASES.stoppedWith(code));
+export function wasStoppedWithCodeHash(error: string, code: number): boolean {
+  return error.endsWith(STABLE_ERROR_PHRASES.stoppedWith(code));
 }
 
 /**

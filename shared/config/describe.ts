@@ -4,7 +4,7 @@ import { hostPortText } from "../input/host-port.js";
 import { durationText } from "../text/duration.js";
 import type { LoadedConfig } from "./load.js";
 import { type Configs, PORT_OFFSETS, type ProcessKind, settingsOf } from "./schema.js";
-import { SECRETS, shownValue } from "./secrets.js";
+import { formatMaskedValue, SECRETS } from "./secrets.js";
 
 export interface Addresses {
   readonly raftAddress: string;
@@ -56,5 +56,5 @@ const DURATIONS: ReadonlySet<string> = new Set([
 function shown(key: string, value: unknown): string {
   if (key === "removeDownAfter" && value === 0) return "off";
   if (DURATIONS.has(key) && typeof value === "number") return durationText(value);
-  return typeof value === "string" && !SECRETS.has(key) ? value : shownValue(key, value);
+  return typeof value === "string" && !SECRETS.has(key) ? value : formatMaskedValue(key, value);
 }

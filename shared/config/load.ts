@@ -6,14 +6,14 @@
 import * as yaml from "yaml";
 import { OpError } from "../errors.js";
 import { parseHostPort } from "../input/host-port.js";
-import { nearest } from "../input/nearest.js";
+import { closestSpelling } from "../input/nearest.js";
 import { type ConfigFile, readEntries } from "./file.js";
 import { findPasteMistake } from "./pasted-text.js";
-import { type Configs, NEVER_EMPTY, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
-import { shownValue } from "./secrets.js";
+import { type Configs, NON_EMPTY_SETTINGS, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
+import { formatMaskedValue } from "./secrets.js";
 import { controlTimingProblems, deriveControlTiming } from "./timing.js";
 import { tlsFilesIn } from "./tls-directory.js";
-import { warningsOf } from "./warnings.js";
+import { configWarnings } from "./warnings.js";
 
 export interface ConfigSources {
   /** Parsed command-line flags by setting; undefined if a flag is not given. */
@@ -75,7 +75,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     if (mistake !== undefined) problems.unshift(`${sources.file?.path}, ${mistake}`);
     throw new ConfigError(problems, missing);
   }
-  const warnings = [...warningsOf(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
+  const warnings = [...configWarnings(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
 }
 
@@ -156,7 +156,8 @@ function fileLayer(file: ConfigFile | undefined, problems: string[]): Layer {
     const place = `${file.path}, line ${line}`;
     if (!keys.includes(key)) problems.push(`${key} in ${place} is not a setting${suggestion(key, keys)}`);
     else if (value !== undefined) layer.set(key, { value, origin: file.path, place });
-    else if (NEVER_EMPTY.has(key)) problems.push(`${key} in ${place} has no value: give it one, or remove the line`);
+    else if (NON_EMPTY_SETTINGS.has(key))
+      problems.push(`${key} in ${place} has no value: give it one, or remove the line`);
   }
   return layer;
 }
@@ -166,13 +167,13 @@ function allSettings() {
 }
 
 function suggestion(word: string, known: readonly string[]): string {
-  const meant = nearest(word, known);
+  const meant = closestSpelling(word, known);
   return meant === undefined ? "" : `, did you mean ${meant}?`;
 }
 
 function describeProblem(key: string, found: Entry | undefined, message: string): string {
   if (found === undefined) return `${key} is missing, ${message}`;
-  return `${key} is ${shownValue(key, found.value)} (from ${found.place ?? found.origin}), ${message}`;
+  return `${key} is ${formatMaskedValue(key, found.value)} (from ${found.place ?? found.origin}), ${message}`;
 }
 
 function lacksPorts({ ports, raftAddress }: Configs[ProcessKind]): boolean {

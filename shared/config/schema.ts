@@ -9,10 +9,12 @@ import { DOWN_AFTER_MAX_MS, DOWN_AFTER_MIN_MS } from "./timing.js";
 import {
   address,
   bandwidth,
+  booleanSetting,
   countOrAuto,
   cronExpression,
   duration,
   durationOrOff,
+  enumSetting,
   hostName,
   hostNameList,
   integer,
@@ -24,8 +26,6 @@ import {
   secret,
   subject,
   text,
-  truth,
-  word,
 } from "./values.js";
 
 export type ProcessKind = "master" | "nodehost" | "serve";
@@ -56,7 +56,7 @@ const common = {
   natsInboxPrefix: subject
     .default("_INBOX")
     .describe("prefix of the NATS reply subjects; _INBOX.NAME keeps replies private from other NATS users"),
-  natsTlsFirst: truth
+  natsTlsFirst: booleanSetting
     .default(false)
     .describe("whether the NATS servers expect TLS from the first byte (handshake_first)"),
   data: text("expected a directory").describe("data directory of this process; never share or copy it"),
@@ -85,10 +85,10 @@ const common = {
   ),
   tlsKey: file("a PEM file").describe("private key of this process's certificate"),
   tlsCa: file("a PEM file").describe("CA that signs all certificates of the deployment"),
-  tlsCheckNames: truth
+  tlsCheckNames: booleanSetting
     .default(true)
     .describe("whether to verify that a server's certificate matches its host name or address"),
-  controlSignatures: word("expected accept or require", ["accept", "require"])
+  controlSignatures: enumSetting("expected accept or require", ["accept", "require"])
     .default("accept")
     .describe("`require` rejects NATS control messages that no host or master has signed; `accept` allows them"),
   tokenFile: file("a file of tokens").describe(
@@ -114,7 +114,7 @@ const common = {
   shutdownTimeout: duration(0, 3_600_000)
     .prefault("15s")
     .describe("time allowed for a graceful shutdown after SIGTERM"),
-  logLevel: word("expected debug, info, warn or error", ["debug", "info", "warn", "error"])
+  logLevel: enumSetting("expected debug, info, warn or error", ["debug", "info", "warn", "error"])
     .default("info")
     .describe("minimum level of log messages"),
 };
@@ -177,7 +177,7 @@ const nodehost = {
   objectsOrigins: originList
     .optional()
     .describe("browser origins that may call objectsPort, such as https://shop.example"),
-  objectsShowKeys: truth
+  objectsShowKeys: booleanSetting
     .default(false)
     .describe("whether the dashboard, which has no login, shows the keys of this host's busiest objects"),
   objectsEffects: integer(1, 1_000_000).default(1024).describe("maximum number of concurrent effects on the host"),
@@ -229,7 +229,7 @@ export interface Configs {
  * Settings that protect access or data, and so must not be empty in the file. An empty value may come from an unset
  * variable in a template, and is an error.
  */
-export const NEVER_EMPTY: ReadonlySet<string> = new Set([
+export const NON_EMPTY_SETTINGS: ReadonlySet<string> = new Set([
   "tlsDir",
   "tlsCert",
   "tlsKey",
@@ -247,7 +247,7 @@ export const NEVER_EMPTY: ReadonlySet<string> = new Set([
 const OF_SHARDS = "each shard gets the value of the masters when it is created";
 
 /** Settings that one kind of process accepts without using them, and why. */
-export const NO_EFFECT: Readonly<Record<ProcessKind, Readonly<Record<string, string>>>> = {
+export const UNUSED_SETTINGS: Readonly<Record<ProcessKind, Readonly<Record<string, string>>>> = {
   master: { walDir: "its log is in its data directory" },
   nodehost: {
     electionTicks: OF_SHARDS,
@@ -274,7 +274,7 @@ export function settingsOf(kind: ProcessKind): Setting[] {
   return Object.entries(SCHEMAS[kind].shape).map(([key, schema]) => {
     const words = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
     const env = `DRUMLINE_${words.replaceAll("-", "_").toUpperCase()}`;
-    const unused = NO_EFFECT[kind][key];
+    const unused = UNUSED_SETTINGS[kind][key];
     if (unused !== undefined) return { key, flag: `--${words}`, env, help: `no effect: ${unused}`, defaultText: "" };
     return { key, flag: `--${words}`, env, help: schema.description ?? "", defaultText: defaultTextOf(schema) };
   });

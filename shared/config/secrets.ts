@@ -4,7 +4,7 @@
 export const SECRETS: ReadonlySet<string> = new Set(["natsPassword", "natsToken"]);
 
 /** Returns the value as JSON, without passwords. */
-export function shownValue(key: string, value: unknown): string {
+export function formatMaskedValue(key: string, value: unknown): string {
   if (SECRETS.has(key)) return "***";
   return JSON.stringify(key === "nats" ? withoutUser(value) : value) ?? String(value);
 }

@@ -87,7 +87,7 @@ const TRUE = ["true", "yes", "on", "1"];
 const FALSE = ["false", "no", "off", "0"];
 
 /** A boolean; upper and lower case are accepted. */
-export const truth = form((value) => {
+export const booleanSetting = form((value) => {
   const word = String(value).trim().toLowerCase();
   if (TRUE.includes(word)) return true;
   return FALSE.includes(word) ? false : new Refused("expected true or false");
@@ -115,7 +115,7 @@ export function secret(expected: string) {
 }
 
 /** One of a few words; upper and lower case are accepted. */
-export function word<const Word extends string>(expected: string, words: readonly Word[]) {
+export function enumSetting<const Word extends string>(expected: string, words: readonly Word[]) {
   return form((value) => {
     const given = String(value).trim().toLowerCase();
     return words.find((known) => known === given) ?? new Refused(expected);

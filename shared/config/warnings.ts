@@ -5,7 +5,7 @@
  * restart with that setting, and find its data in the same place.
  */
 import { parseHostPort } from "../input/host-port.js";
-import { type Configs, NO_EFFECT, type ProcessKind, settingsOf } from "./schema.js";
+import { type Configs, type ProcessKind, settingsOf, UNUSED_SETTINGS } from "./schema.js";
 import { SECRETS } from "./secrets.js";
 
 /** Maps each setting that has an effect only together with another setting to that other setting. */
@@ -31,7 +31,7 @@ const SECOND_PAIR = /(^|\s)[\w./-]+=/;
 /**
  * Returns one line for each warning. Settings whose entry in `origins` is "default" were not given, and are skipped.
  */
-export function warningsOf(
+export function configWarnings(
   kind: ProcessKind,
   config: Configs[ProcessKind],
   origins: Readonly<Record<string, string>>,
@@ -40,7 +40,7 @@ export function warningsOf(
   return Object.entries(origins).flatMap(([key, origin]) => {
     if (origin === "default") return [];
     const needed = NEEDS[key];
-    const unused = NO_EFFECT[kind][key];
+    const unused = UNUSED_SETTINGS[kind][key];
     const found = [
       ...(unused === undefined ? [] : [`has no effect on a ${kind}: ${unused}`]),
       ...(needed === undefined || values[needed] !== undefined ? [] : [`has no effect without ${needed}`]),

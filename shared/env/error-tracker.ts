@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { inEmptyContext } from "../patches/empty-context.js";
 import { describeThrown } from "../text/thrown.js";
 import type { Logger } from "./env.js";
-import { LineBudget } from "./line-budget.js";
+import { LogRateLimiter } from "./line-budget.js";
 
 const PERIOD_MS = 10_000;
 const TEXT_CHARS_MAX = 1_000;
@@ -54,7 +54,7 @@ export interface ErrorSource {
 export type ErrorHandler = (error: unknown, source: ErrorSource) => unknown;
 
 /** True inside timers and promises that `onError` has created. */
-export function isInHandler(): boolean {
+export function isInErrorHandler(): boolean {
   return IN_HANDLER.getStore() === true;
 }
 
@@ -66,7 +66,7 @@ export function guardedHandler(
   onError: ErrorHandler,
   env: { readonly logger: Logger; now(): number },
 ): (error: unknown, source: ErrorSource) => void {
-  const budget = new LineBudget(PERIOD_MS);
+  const budget = new LogRateLimiter(PERIOD_MS);
   const complain = (error: unknown): void => {
     const leftOut = budget.take("", env.now());
     if (leftOut === undefined) return;

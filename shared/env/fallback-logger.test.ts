@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlowCalls } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
-import { LINES_PER_PERIOD, LineBudget, oncePerMinute } from "./line-budget.js";
+import { LINES_PER_PERIOD, LogRateLimiter, oncePerMinute } from "./line-budget.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];
@@ -38,7 +38,7 @@ test("a frequent error hides no other, and its next line says how many were left
 });
 
 test("lines are also limited if each has a different kind", () => {
-  const budget = new LineBudget(1_000);
+  const budget = new LogRateLimiter(1_000);
   const passed = Array.from({ length: 10_000 }, (_, at) => budget.take(`${at}`, 0)).filter((n) => n !== undefined);
   assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LINES_PER_PERIOD, 0]);
 });

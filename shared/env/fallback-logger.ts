@@ -4,7 +4,7 @@
  */
 import { stackOf } from "../text/thrown.js";
 import { type Logger, silentLogger } from "./env.js";
-import { LineBudget } from "./line-budget.js";
+import { LogRateLimiter } from "./line-budget.js";
 
 const PERIOD_MS = 60_000;
 /** A call that blocks the process for this long can cause elections and timeouts. */
@@ -12,7 +12,7 @@ const HARMFUL_RUN_MS = 1_000;
 const FALLBACK = Symbol("fallback");
 
 /** True if the application has not passed a logger, so that this is the silent logger or the fallback logger. */
-export function isUnread(logger: Logger): boolean {
+export function isDefaultLogger(logger: Logger): boolean {
   return logger === silentLogger || FALLBACK in logger;
 }
 
@@ -22,7 +22,7 @@ export function createFallbackLogger(
   // biome-ignore lint/suspicious/noConsole: the application has given no logger
   write = (text: string): void => console.error("%s", text),
 ): Logger {
-  const budget = new LineBudget(PERIOD_MS);
+  const budget = new LogRateLimiter(PERIOD_MS);
   const print = ({ err, text, stack = stackOf(err), ...facts }: Record<string, unknown>, message: string): void => {
     const frames = String(stack).match(/(?<=^ *)at .*/gm) ?? [];
     const leftOut = budget.take(`${message} ${facts["method"] ?? facts["command"]} ${frames[0]}`, now());

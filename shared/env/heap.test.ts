@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { eventually } from "../../test/kit/wait.js";
-import { oldGenerationBytes, realHeap, warnOfHeaps } from "./heap.js";
+import { oldGenerationBytes, realHeap, warnIfHeapsExceedMemory } from "./heap.js";
 
 const MIB = 2 ** 20;
 
@@ -27,7 +27,8 @@ test("hosts whose heaps leave too little memory for the rest of their processes 
   const process = { limitBytes: () => 8_192 * MIB, residentBytes: () => 0 };
   const texts: string[] = [];
   const logger = { warn: (_: object, text: string) => void texts.push(text) };
-  for (const count of [1, 2, 3]) warnOfHeaps(count, logger, { ...realHeap, limitBytes: () => 4_096 * MIB, process });
+  for (const count of [1, 2, 3])
+    warnIfHeapsExceedMemory(count, logger, { ...realHeap, limitBytes: () => 4_096 * MIB, process });
   assert.deepEqual(
     texts.map((text) => text.split("=").at(-1)),
     ["3072", "2048"],

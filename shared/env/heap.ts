@@ -145,7 +145,7 @@ export const realHeap: Heap = {
  * memory together. V8 sizes each heap as if its process had the machine to itself. If several hosts fill the memory
  * first, the kernel kills one of them before any host rejects a write.
  */
-export function warnOfHeaps(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
+export function warnIfHeapsExceedMemory(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
   const heapMib = heap.limitBytes() / MIB;
   const memoryMib = (heap.process?.limitBytes() ?? Number.POSITIVE_INFINITY) / MIB;
   if (count < 2 || count * heapMib <= HEAPS_SHARE * memoryMib) return;

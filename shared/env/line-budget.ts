@@ -10,7 +10,7 @@ export const LINES_PER_PERIOD = 20;
  */
 const KINDS_MAX = 200;
 
-export class LineBudget {
+export class LogRateLimiter {
   readonly #periodMs: number;
   readonly #burst: number;
   readonly #periods = new Map<string, { endMs: number; lines: number; leftOut: number }>();
@@ -49,6 +49,6 @@ export class LineBudget {
  * for the first line of each kind, and then at most once per minute.
  */
 export function oncePerMinute(now: () => number): (kind: string) => boolean {
-  const budget = new LineBudget(60_000, 1);
+  const budget = new LogRateLimiter(60_000, 1);
   return (kind) => budget.take(kind, now()) !== undefined;
 }

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import { AssertionError } from "../assert.js";
-import { bothMetrics, TextMetrics } from "./text-metrics.js";
+import { TextMetrics, teeMetrics } from "./text-metrics.js";
 
 test("the text equals the output of prom-client for the same values", async () => {
   const own = new TextMetrics();
   const other = new TextMetrics();
-  const metrics = bothMetrics(own, other);
+  const metrics = teeMetrics(own, other);
   metrics.counter("drumline_a_total", "A").add();
   metrics.counter("drumline_a_total", "A").add(2.5);
   metrics.gauge("drumline_b", "B").set(-1.5);

@@ -146,7 +146,7 @@ function histogramLines(name: string, unit: number, { counts, sum }: Buckets): s
 }
 
 /** Forwards every update to both registries. */
-export function bothMetrics(one: Metrics, other: Metrics): Metrics {
+export function teeMetrics(one: Metrics, other: Metrics): Metrics {
   return {
     counter(name, help) {
       const [a, b] = [one.counter(name, help), other.counter(name, help)];

@@ -15,11 +15,11 @@ export function invalidConfig(what: string): OpError {
  * Describes a wrong value, for example `voters is "x", expected a number`. Do not use it for values that may be secret.
  */
 export function mismatch(name: string, value: unknown, expected: string): string {
-  return `${name} is ${shown(value)}, expected ${expected}`;
+  return `${name} is ${formatForMessage(value)}, expected ${expected}`;
 }
 
 /** Formats a value for a message: keeps NaN and Infinity, which JSON cannot express, and truncates long objects. */
-export function shown(value: unknown): string {
+export function formatForMessage(value: unknown): string {
   if (typeof value !== "object") return typeof value === "string" ? JSON.stringify(value) : String(value);
   try {
     return (JSON.stringify(value) ?? "an object").slice(0, 100);

@@ -19,7 +19,7 @@ export function parseHostPort(text: string): HostPort | undefined {
   return { host: host.startsWith("[") ? host.slice(1, -1) : host, port };
 }
 
-export interface Placed {
+export interface HostLocation {
   readonly raftAddress?: string | null | undefined;
   readonly labels?: Readonly<Record<string, string>> | null | undefined;
 }
@@ -27,7 +27,7 @@ export interface Placed {
 /**
  * Returns the name of the machine that a host runs on: its label `machine`, or else the host name in its Raft address.
  */
-export function machineOf({ labels, raftAddress }: Placed): string {
+export function machineOf({ labels, raftAddress }: HostLocation): string {
   return labels?.["machine"] || (parseHostPort(raftAddress ?? "")?.host ?? "");
 }
 
@@ -86,7 +86,7 @@ export function withPortOf(address: string, bound: string): string {
 }
 
 /** Adds `offset` to the port. */
-export function portAbove(address: string, offset: number): string {
+export function withPortOffset(address: string, offset: number): string {
   const colon = address.lastIndexOf(":");
   return `${address.slice(0, colon)}:${Number(address.slice(colon + 1)) + offset}`;
 }

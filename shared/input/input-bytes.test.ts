@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { OpError } from "../errors.js";
-import { inputBytes, inputList } from "./input-bytes.js";
+import { inputBytes, inputBytesList } from "./input-bytes.js";
 
 const refused = (expected: RegExp) => (error: unknown) => {
   assert.ok(error instanceof OpError);
@@ -25,7 +25,7 @@ test("arrays of bytes are accepted, also as typed arrays of another kind or real
   const foreign: unknown = runInNewContext("Uint8Array.of(0, 127)");
   for (const value of [[0, 127], Uint8ClampedArray.of(0, 127), Int8Array.of(0, 127), foreign]) {
     assert.deepEqual(inputBytes(value as Uint8Array, "command"), Uint8Array.of(0, 127));
-    assert.deepEqual(inputList([value as Uint8Array], "commands"), [Uint8Array.of(0, 127)]);
+    assert.deepEqual(inputBytesList([value as Uint8Array], "commands"), [Uint8Array.of(0, 127)]);
   }
 });
 
@@ -49,10 +49,10 @@ test("other values are refused, with their name and type", () => {
 });
 
 test("a list must be an array, and an invalid item is named", () => {
-  assert.deepEqual(inputList(["a", new Uint8Array([1])], "commands"), [new Uint8Array([97]), new Uint8Array([1])]);
+  assert.deepEqual(inputBytesList(["a", new Uint8Array([1])], "commands"), [new Uint8Array([97]), new Uint8Array([1])]);
   assert.throws(
-    () => inputList("ab" as unknown as string[], "commands"),
+    () => inputBytesList("ab" as unknown as string[], "commands"),
     refused(/commands is a string, expected an array/),
   );
-  assert.throws(() => inputList(["a", 1 as unknown as string], "commands"), refused(/commands\[1\] is a number/));
+  assert.throws(() => inputBytesList(["a", 1 as unknown as string], "commands"), refused(/commands\[1\] is a number/));
 });

@@ -40,7 +40,7 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
  * Like `inputBytes`, but always returns a copy. Use it for bytes that are needed after the call has returned, when the
  * caller may reuse its buffer.
  */
-export function copiedInput(value: BytesInput, name: string): Uint8Array {
+export function copyInputBytes(value: BytesInput, name: string): Uint8Array {
   return value instanceof Uint8Array ? copyBytes(value) : inputBytes(value, name);
 }
 
@@ -77,7 +77,7 @@ function firstNonByte(values: ArrayLike<unknown>): number {
 }
 
 /** Converts each element of a list. A string is refused, although it is iterable. */
-export function inputList(values: readonly BytesInput[], name: string): Uint8Array[] {
+export function inputBytesList(values: readonly BytesInput[], name: string): Uint8Array[] {
   const given: unknown = values;
   if (!Array.isArray(given)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${kindOf(given)}, expected an array`);

@@ -3,7 +3,7 @@
 const DISTANCE_MAX = 2;
 
 /** Returns the most similar known word; undefined if none is similar. */
-export function nearest(word: string, known: readonly string[]): string | undefined {
+export function closestSpelling(word: string, known: readonly string[]): string | undefined {
   const given = plain(word);
   if (given.length < 3) return undefined;
   const spelled = known.find((candidate) => plain(candidate) === given);

@@ -1,8 +1,8 @@
 /** Finds fields of an options object that are not options, and so would be ignored. */
-import { nearest } from "./nearest.js";
+import { closestSpelling } from "./nearest.js";
 
 /** An object that has every option name of a type as a key. The compiler checks that no name is missing. */
-export type Names<Options> = Readonly<Record<keyof Options, true>>;
+export type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
 export interface UnknownField {
   readonly name: string;
@@ -19,13 +19,13 @@ export function unknownFields(prefix: string, options: unknown, names: Readonly<
   return Object.keys(options)
     .filter((name) => !Object.hasOwn(names, name) && Reflect.get(options, name) !== undefined)
     .map((name) => {
-      const meant = nearest(name, Object.keys(names));
+      const meant = closestSpelling(name, Object.keys(names));
       return { name: `${prefix}${name}`, meant: meant === undefined ? undefined : `${prefix}${meant}` };
     });
 }
 
 /** The warning for an unknown option. It omits the value, which may be a secret. */
-export function ignoredText(caller: string, { name, meant }: UnknownField): string {
+export function ignoredOptionWarning(caller: string, { name, meant }: UnknownField): string {
   const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
   return `${caller} ignores ${JSON.stringify(name)}, which is not an option${hint}`;
 }

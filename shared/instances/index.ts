@@ -2,13 +2,13 @@
 export { type Child, type ChildListener, type StartChild, startChild } from "./child.js";
 export { awaitParent } from "./parent.js";
 export {
+  checkNoInstanceDropped,
+  highestInstanceWithData,
   instanceAddress,
   instanceDirectory,
   instanceLabels,
   instancePort,
   instancesForCores,
   instancesForMachine,
-  lastInstance,
-  refuseFewer,
 } from "./place.js";
 export { Supervisor } from "./supervisor.js";

@@ -8,12 +8,12 @@ import { silentLogger, type Timers } from "../env/env.js";
 import { isOpError, OpError } from "../errors.js";
 import type { ChildListener } from "./child.js";
 import {
+  checkNoInstanceDropped,
+  highestInstanceWithData,
   instanceDirectory,
   instancePort,
   instancesForCores,
   instancesForMachine,
-  lastInstance,
-  refuseFewer,
 } from "./place.js";
 import { Supervisor } from "./supervisor.js";
 
@@ -182,7 +182,7 @@ test("fewer instances than hosts with data are refused, with the host to drain",
   const directory = await tempDir();
   const readHostId = async (place: string): Promise<string | undefined> =>
     existsSync(join(place, "host.json")) ? `host-of-${basename(place)}` : undefined;
-  assert.equal(await lastInstance(directory, 1, readHostId), 1);
+  assert.equal(await highestInstanceWithData(directory, 1, readHostId), 1);
   for (const [name, file] of [
     ["2", "host.json"],
     ["4", "host.json"],
@@ -192,10 +192,10 @@ test("fewer instances than hosts with data are refused, with the host to drain",
     mkdirSync(join(directory, "instances", name), { recursive: true });
     writeFileSync(join(directory, "instances", name, file), "");
   }
-  assert.equal(await lastInstance(directory, 1, readHostId), 4);
-  assert.equal(await lastInstance(directory, 8, readHostId), 8);
-  await refuseFewer(directory, 4, readHostId);
-  await assert.rejects(refuseFewer(directory, 3, readHostId), (error: OpError) => {
+  assert.equal(await highestInstanceWithData(directory, 1, readHostId), 4);
+  assert.equal(await highestInstanceWithData(directory, 8, readHostId), 8);
+  await checkNoInstanceDropped(directory, 4, readHostId);
+  await assert.rejects(checkNoInstanceDropped(directory, 3, readHostId), (error: OpError) => {
     assert.equal(error.code, "DL_ERR_INVALID_CONFIG");
     assert.match(error.message, /instances is 3, but .*instances.4 holds host host-of-4: .*host drain host-of-4/);
     return true;

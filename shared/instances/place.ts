@@ -61,7 +61,11 @@ export type ReadHostId = (directory: string) => Promise<string | undefined>;
  * Returns the highest instance number above `count` whose directory contains a host's data, or `count` if there is
  * none.
  */
-export async function lastInstance(directory: string, count: number, readHostId: ReadHostId): Promise<number> {
+export async function highestInstanceWithData(
+  directory: string,
+  count: number,
+  readHostId: ReadHostId,
+): Promise<number> {
   const names = await readdir(join(directory, FOLDER)).catch(() => []);
   const further = names.filter((name) => /^[1-9]\d{0,3}$/.test(name)).map(Number);
   for (const instance of further.sort((a, b) => b - a)) {
@@ -74,8 +78,8 @@ export async function lastInstance(directory: string, count: number, readHostId:
 /**
  * Throws DL_ERR_INVALID_CONFIG if an instance above `count` has data, because its replicas would silently go offline.
  */
-export async function refuseFewer(directory: string, count: number, readHostId: ReadHostId): Promise<void> {
-  const last = await lastInstance(directory, count, readHostId);
+export async function checkNoInstanceDropped(directory: string, count: number, readHostId: ReadHostId): Promise<void> {
+  const last = await highestInstanceWithData(directory, count, readHostId);
   if (last === count) return;
   const place = instanceDirectory(directory, last);
   const hostId = await readHostId(place);

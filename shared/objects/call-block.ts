@@ -13,7 +13,7 @@
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
-import { isOperationCall, type ObjectAnswer, type ObjectCall, typeForBrowser } from "./port.js";
+import { isOperationCall, type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
 /** Calls with larger arguments, and larger answers, are sent separately. Packing them would only add a copy. */
@@ -38,7 +38,7 @@ type MethodName = Pick<ObjectCall, "type" | "name">;
  */
 export function isPackable(call: ObjectCall): boolean {
   const { id, type, args } = call;
-  if (args.length > PACKED_BYTES_MAX || isOperationCall(call) || typeForBrowser(type) !== undefined) return false;
+  if (args.length > PACKED_BYTES_MAX || isOperationCall(call) || stripBrowserPrefix(type) !== undefined) return false;
   if (id === undefined) return true;
   return !id.alias && id.number > 0 && isSafeUint(id.number) && isSafeUint(id.latestMs) && isSafeUint(id.confirmed);
 }

@@ -24,12 +24,12 @@ export function callSiteOf(callee: (...args: never) => unknown): CallSite {
 }
 
 /** Appends the file and line of the call to the text, if a stack trace is available. */
-export function withPlace(text: string, { stack }: CallSite): string {
+export function appendCallSite(text: string, { stack }: CallSite): string {
   const [frame] = /(?<=^ +)at .*/m.exec(String(stack)) ?? [];
   return frame === undefined ? text : `${text} (called ${frame})`;
 }
 
-export function warnProcess(text: string): void {
+export function emitProcessWarning(text: string): void {
   process.emitWarning(text, "DrumlineWarning");
 }
 
@@ -47,8 +47,8 @@ export class CallWarnings {
   at(callee: (...args: never) => unknown): OnWarning {
     const site = callSiteOf(callee);
     return (text) => {
-      const warning = withPlace(text, site);
-      if (this.isNew(warning)) warnProcess(warning);
+      const warning = appendCallSite(text, site);
+      if (this.isNew(warning)) emitProcessWarning(warning);
     };
   }
 }

@@ -11,7 +11,7 @@ import { invalid } from "../input/arguments.js";
 export const LAST_ROWS_MAX = 10_000;
 
 /** The position of a `follow` reader in a collection. */
-export interface Position {
+export interface FollowPosition {
   /**
    * Identifies the collection, so that a reader notices when the object was removed and created again. It is the `born`
    * value of the collection, or 0 until the reader has seen a collection.
@@ -32,7 +32,7 @@ export function cursorOf(born: number, key: number): string {
 }
 
 /** Parses a cursor. Returns undefined if the string is not a valid cursor. */
-export function readCursor(text: string): Position | undefined {
+export function readCursor(text: string): FollowPosition | undefined {
   const [, born = NaN, after = NaN] = /^(\d{1,16})-(\d{1,16})$/.exec(text)?.map(Number) ?? [];
   return isCount(born) && isCount(after) ? { born, after } : undefined;
 }
@@ -41,13 +41,22 @@ export function readCursor(text: string): Position | undefined {
  * Creates the row that `follow` yields. Its `cursor` is not enumerable, so the row compares and serializes as just its
  * key and value.
  */
-export function rowOf(born: number, key: number, value: unknown): { key: number; value: unknown; cursor: string } {
+export function rowWithCursor(
+  born: number,
+  key: number,
+  value: unknown,
+): { key: number; value: unknown; cursor: string } {
   const row = { key, value, cursor: cursorOf(born, key) };
   return Object.defineProperty(row, "cursor", { enumerable: false });
 }
 
 /** Validates the options of `follow`, and returns the position at which to start. Throws DL_ERR_INVALID_ARGUMENT. */
-export function startOf({ after, last, untilRemoved, signal }: Readonly<Record<string, unknown>>): Position {
+export function parseFollowStart({
+  after,
+  last,
+  untilRemoved,
+  signal,
+}: Readonly<Record<string, unknown>>): FollowPosition {
   const key = after === undefined ? 0 : after;
   const position = isCount(key) ? { born: 0, after: key } : typeof key === "string" ? readCursor(key) : undefined;
   if (position === undefined) throw wrong("after", after, "a whole number from 0, or the cursor of a row");

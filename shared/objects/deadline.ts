@@ -2,7 +2,7 @@
  * The errors for a call whose deadline (`latestMs`) has passed on its shard, or is too far in the future. The errors
  * tell the client the shard's time.
  */
-import { PHRASES } from "../codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../codec/older-peers.js";
 import { type ErrorFields, isOpError, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import type { CallId } from "./port.js";
@@ -12,15 +12,15 @@ function fieldsOf(latestMs: number, now: number): ErrorFields {
 }
 
 /** Creates the error for a call whose deadline has passed. `what` names the call, and `now` is the shard's time. */
-export function tooLate(what: string, { number, latestMs }: CallId, now: number): OpError {
-  const detail = `${what}, call ${number}${PHRASES.late(now - latestMs)}`;
+export function deadlinePassedError(what: string, { number, latestMs }: CallId, now: number): OpError {
+  const detail = `${what}, call ${number}${STABLE_ERROR_PHRASES.late(now - latestMs)}`;
   return new OpError("DL_ERR_CALL_EXPIRED", detail, { fields: fieldsOf(latestMs, now) });
 }
 
 /** Throws if the call's deadline is so far in the future that the shard would have to store its answer for too long. */
-export function checkNotTooFar({ latestMs }: CallId, now: number): void {
+export function checkDeadlineNotTooFar({ latestMs }: CallId, now: number): void {
   if (latestMs - now <= 2 * LIMITS.objectCallLatestMs) return;
-  const detail = `${PHRASES.tooFar(Math.round((latestMs - now) / 1000))} 300 s`;
+  const detail = `${STABLE_ERROR_PHRASES.tooFar(Math.round((latestMs - now) / 1000))} 300 s`;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: fieldsOf(latestMs, now) });
 }
 

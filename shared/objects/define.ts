@@ -6,7 +6,7 @@
 import { detailOf, errorText, isOpError } from "../errors.js";
 import { invalid } from "../input/arguments.js";
 import { LIMITS } from "../limits.js";
-import { type Migration, optionsOf } from "./collection.js";
+import { checkOptionsObject, type Migration } from "./collection.js";
 import type {
   AuthorizeContext,
   CollectionDefinitions,
@@ -21,10 +21,10 @@ import type {
 } from "./definition.js";
 import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
 import { checkSteps, migrationOf } from "./migration.js";
-import { shown } from "./order.js";
+import { describeWithoutContent } from "./order.js";
 import type { InferredFrom, NotAsync, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
-import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
+import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type StateContainer } from "./value.js";
 
 export { isRefusal, Refusal } from "./refusal.js";
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
@@ -225,7 +225,7 @@ function checkHooks(name: string, definition: Omit<Hooks<object>, "migrate"> & {
   for (const hook of HOOKS) if (definition[hook] !== undefined) checkFunction(`${name}.${hook}`, definition[hook]);
   const { version = 1, migrate } = definition;
   if (!Number.isSafeInteger(version) || version < 1)
-    throw invalid(`${name}: "version" is ${shown(version)}, expected a whole number from 1`);
+    throw invalid(`${name}: "version" is ${describeWithoutContent(version)}, expected a whole number from 1`);
   if (migrate !== undefined && version === 1)
     throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
   checkSteps(`${name}.migrate`, migrate, version);
@@ -272,7 +272,7 @@ function checkWork(name: string, parts: { effects?: unknown; internal?: unknown 
 }
 
 function checkEffect(what: string, effect: unknown): void {
-  const parts = optionsOf(effect, what, EFFECT_PARTS);
+  const parts = checkOptionsObject(effect, what, EFFECT_PARTS);
   if (typeof parts["run"] !== "function") throw invalid(`${what}.run must be a function`);
   const { args = [] } = parts;
   if (!Array.isArray(args) || !args.every(isArgumentSchema)) {
@@ -286,7 +286,7 @@ function checkEffect(what: string, effect: unknown): void {
 }
 
 function checkRetry(what: string, retry: unknown): void {
-  const { minMs, maxMs } = optionsOf(retry, what, ["minMs", "maxMs"]);
+  const { minMs, maxMs } = checkOptionsObject(retry, what, ["minMs", "maxMs"]);
   checkCount(`${what}.minMs`, minMs, LIMITS.objectEffectPauseMsMax);
   checkCount(`${what}.maxMs`, maxMs, LIMITS.objectEffectPauseMsMax);
   if (Number(minMs) > Number(maxMs))
@@ -295,7 +295,9 @@ function checkRetry(what: string, retry: unknown): void {
 
 function checkCount(what: string, value: unknown = 1, max?: number): void {
   if (Number.isSafeInteger(value) && Number(value) >= 1 && (max === undefined || Number(value) <= max)) return;
-  throw invalid(`${what} is ${shown(value)}, expected a whole number from 1${max === undefined ? "" : ` to ${max}`}`);
+  throw invalid(
+    `${what} is ${describeWithoutContent(value)}, expected a whole number from 1${max === undefined ? "" : ` to ${max}`}`,
+  );
 }
 
 function namedParts(type: string, kind: keyof typeof NAMED_PARTS, parts: unknown): [string, unknown][] {
@@ -326,7 +328,7 @@ function checkSchemas(name: string, args: unknown, methods: object): void {
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless the state is an object or array of permitted values. */
-export function checkState(state: unknown, what: string): Tree {
+export function checkState(state: unknown, what: string): StateContainer {
   if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
   encodeValue(state, what);
   return state;
@@ -336,9 +338,9 @@ export function checkState(state: unknown, what: string): Tree {
  * Returns a deep copy of `state` as it would be after storing and loading it: no part of the copy is frozen, referenced
  * twice, or shared with the application. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function storedForm(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): Tree {
+export function copyAsStored(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): StateContainer {
   if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
-  return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as Tree;
+  return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as StateContainer;
 }
 
 /**
@@ -348,7 +350,7 @@ export function storedForm(state: unknown, what: string, { exact, strict }: Omit
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);
   try {
-    storedForm(state, what, { exact: true, strict: true });
+    copyAsStored(state, what, { exact: true, strict: true });
   } catch (error) {
     process.emitWarning(isOpError(error) ? detailOf(error) : errorText(error), "DrumlineWarning");
   }
@@ -376,7 +378,7 @@ function checkFunction(what: string, run: unknown): void {
 export function checkKey(key: unknown): asserts key is string {
   if (typeof key === "string" && key.length <= KEY_CHARS_MAX && key.isWellFormed()) return;
   const expected = `expected a string of up to ${KEY_CHARS_MAX} characters`;
-  if (typeof key !== "string") throw invalid(`key is ${shown(key).slice(0, 40)}, ${expected}`);
+  if (typeof key !== "string") throw invalid(`key is ${describeWithoutContent(key).slice(0, 40)}, ${expected}`);
   const start = JSON.stringify(key.slice(0, 40)) + (key.length > 40 ? "…" : "");
   if (key.length > KEY_CHARS_MAX) throw invalid(`key is ${start} with ${key.length} characters, ${expected}`);
   throw invalid(`key ${start} has half of a surrogate pair: cut strings only between whole characters`);

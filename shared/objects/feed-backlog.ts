@@ -14,7 +14,7 @@ export const FEED_PAGE_BYTES = 512 * 1024;
 export const FEED_PAGE_SCALE_MAX = 6;
 
 /** An item of the change log whose values the reader still needs. Only hosts interpret `kind`, `name` and `keys`. */
-export interface PendingItem {
+export interface BacklogItem {
   /** The item's offset in the change log. Reading from this offset yields this item first. */
   readonly offset: number;
   readonly kind: number;
@@ -28,7 +28,7 @@ export interface PendingItem {
 
 /** The next items of a reader's backlog. The items of each object are in log order. */
 export interface BacklogPart {
-  readonly items: readonly PendingItem[];
+  readonly items: readonly BacklogItem[];
   /** The lowest log offset among the backlog's items that are not in this part, or `end` if this part has them all. */
   readonly restOffset: number;
   /** The backlog covers the log up to this offset. */
@@ -53,7 +53,7 @@ export interface BacklogAnswer {
   /** The part of the log that did not fit into the page. Absent while a backlog has items left. */
   readonly unread?: LogRange;
   /** The answer to `scanFrom`: the items from that offset up to the offset `end`. */
-  readonly scanned?: { readonly items: readonly PendingItem[]; readonly end: number };
+  readonly scanned?: { readonly items: readonly BacklogItem[]; readonly end: number };
   /**
    * Set if the backlog has items left. `count` is the number of items of the request's `backlog` that were delivered
    * completely, and `afterKey` is the key after which the next item continues.
@@ -68,17 +68,17 @@ const ENTRY_BYTES = 200;
  * Deduplicates change log items, which must be added in log order. For each state, row or timer it keeps the last item
  * that mentions it rather than the first, because an item in between may clear what the first has delivered.
  */
-export class LatestItems {
+export class BacklogDeduplicator {
   /** Estimated heap size. */
   bytes = 0;
-  readonly #latest = new Map<string, PendingItem>();
+  readonly #latest = new Map<string, BacklogItem>();
 
   /** The number of distinct states, rows and timers. */
   get size(): number {
     return this.#latest.size;
   }
 
-  add(item: PendingItem): void {
+  add(item: BacklogItem): void {
     const prefix = prefixOf(item);
     for (const id of item.keys.length === 0 ? [prefix] : item.keys.map((key) => `${prefix} ${key}`)) {
       if (!this.#latest.has(id)) this.bytes += ENTRY_BYTES + 2 * id.length;
@@ -86,7 +86,7 @@ export class LatestItems {
     }
   }
 
-  inLogOrder(): PendingItem[] {
+  inLogOrder(): BacklogItem[] {
     const items = [...new Set(this.#latest.values())].sort((a, b) => a.offset - b.offset);
     return items.map((item) => {
       if (item.keys.length <= 1) return item;
@@ -96,7 +96,7 @@ export class LatestItems {
   }
 }
 
-function prefixOf({ kind, type, key, name }: PendingItem): string {
+function prefixOf({ kind, type, key, name }: BacklogItem): string {
   return JSON.stringify([kind, type, key, name]);
 }
 

@@ -24,7 +24,7 @@ export function* warningsOfConditions(conditions: Plain): Iterable<string> {
  * Yields a warning for each condition whose type matches none of the sample index entries in `places`. One match is
  * enough, because an index may contain values of different types.
  */
-export function* warningsOfShapes(conditions: Plain, places: readonly string[]): Iterable<string> {
+export function* typeMismatchWarnings(conditions: Plain, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);
   const [example] = values;
   if (example === undefined) return;

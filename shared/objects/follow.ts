@@ -5,10 +5,10 @@
 
 import { OpError } from "../errors.js";
 import type { WatchedValue } from "../types/watched-value.js";
-import { type CollectionDefinition, optionsOf, type Row } from "./collection.js";
-import { FOLLOW_OPTIONS, type Position, rowOf, startOf } from "./cursor.js";
+import { type CollectionDefinition, checkOptionsObject, type Row } from "./collection.js";
+import { FOLLOW_OPTIONS, type FollowPosition, parseFollowStart, rowWithCursor } from "./cursor.js";
 import { checkKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
-import { returnedBy, stoppable } from "./handle.js";
+import { toAbortableWatch, unwrapAnswer } from "./handle.js";
 import type { Message } from "./message.js";
 import { OPERATION_TYPE } from "./port.js";
 import { decodeValue, encodeValue } from "./value.js";
@@ -58,14 +58,14 @@ export interface FollowOptions<After = number> {
 }
 
 /** Identifies the collection that is followed: the object's type and key, and the collection's name. */
-export interface Followed {
+export interface FollowedCollection {
   readonly type: string;
   readonly key: string;
   readonly collection: string;
 }
 
 /** Describes the current end of a collection. `follow` watches this value to learn about new rows. */
-export interface Tail {
+export interface CollectionTail {
   readonly exists: boolean;
   /** Log index at which the collection got its first row; 0 if it never had one. */
   readonly born: number;
@@ -82,20 +82,20 @@ export interface Tail {
  * The users for whom a web server follows a collection with one shared stream. They are grouped by the `stamp` (see
  * Tail) of the state on which they were last authorized. The key "" means no stamp.
  */
-export type Readers = ReadonlyMap<string, readonly string[]>;
+export type UsersByStamp = ReadonlyMap<string, readonly string[]>;
 
 /** Maximum number of users in the `readers` of one request. A host calls `authorize` for all of them in one step. */
 export const PAGE_READERS_MAX = 1_000;
 
 /** Asks for the rows after the key `after`. If `last` is set, asks instead for that number of rows from the end. */
-export interface PageRequest extends Followed {
+export interface PageRequest extends FollowedCollection {
   readonly after: number;
   readonly last?: number | undefined;
   /**
    * The users for whom `authorize` is called instead of the caller. The request fails only if none of them is allowed.
    * Hosts before version 0.4 ignore the field.
    */
-  readonly readers?: Readers;
+  readonly readers?: UsersByStamp;
   /**
    * Set when a web server watches the end of a collection. It tells the host that the server sends `readers` whenever
    * it has seen a `stamp`. Web servers before version 0.4 do not send them.
@@ -103,7 +103,7 @@ export interface PageRequest extends Followed {
   readonly namesReaders?: true;
 }
 
-export interface FollowedPage extends Tail {
+export interface FollowedPage extends CollectionTail {
   /** The users in the request's `readers` whom `authorize` has refused, and who must not get this page. */
   readonly refused?: readonly string[];
   readonly rows: readonly (readonly [key: number, value: Uint8Array])[];
@@ -119,15 +119,15 @@ export interface FollowTransport {
 }
 
 /** The position at which a `follow` reader starts, with the signal that stops the reader. */
-export type Start = Position & { readonly signal?: AbortSignal | undefined };
+export type FollowStart = FollowPosition & { readonly signal?: AbortSignal | undefined };
 
 /**
  * Validates the options of `follow`, and returns the start position. `others` lists further options that the caller
  * handles. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function positionOf(options: unknown = {}, others: readonly string[] = []): Start {
-  const given = optionsOf(options, "follow", [...FOLLOW_OPTIONS, ...others]);
-  return { ...startOf(given), signal: (given as FollowOptions).signal };
+export function parseFollowOptions(options: unknown = {}, others: readonly string[] = []): FollowStart {
+  const given = checkOptionsObject(options, "follow", [...FOLLOW_OPTIONS, ...others]);
+  return { ...parseFollowStart(given), signal: (given as FollowOptions).signal };
 }
 
 export interface FollowHooks {
@@ -139,23 +139,23 @@ export interface FollowHooks {
   readonly hasEnded?: () => boolean;
 }
 
-/** Returns the query that is watched in order to learn the end (`Tail`) of a collection. */
-export function tailQueryOf(followed: Followed & Pick<PageRequest, "namesReaders">): Message {
+/** Returns the query that is watched in order to learn the end (`CollectionTail`) of a collection. */
+export function tailQueryOf(followed: FollowedCollection & Pick<PageRequest, "namesReaders">): Message {
   return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 
 /** Yields the rows of a collection from `position` on, and keeps `position` up to date. */
-export function followIn(
+export function followCollection(
   transport: FollowTransport,
-  followed: Followed,
-  position: Start,
+  followed: FollowedCollection,
+  position: FollowStart,
   { onTail, onRemoved, hasEnded }: FollowHooks = {},
 ): ObjectWatch<CursorRow> {
   checkKey(followed.key);
   /** Yields the rows. Its return value is true if it stopped because the object was removed. */
   async function* read(signal: AbortSignal): AsyncGenerator<CursorRow, boolean> {
     if (position.last !== undefined) {
-      const page = await pageAt(transport, followed, position, signal);
+      const page = await fetchFollowPage(transport, followed, position, signal);
       if (page === undefined) return true;
       onTail?.();
       yield* rowsOf(page, position, signal);
@@ -163,12 +163,12 @@ export function followIn(
     // Only the first value of a watch is a linearizable read. Later ones may be older than the last page.
     let isFirst = true;
     for await (const { value, index } of transport.watch(tailQueryOf(followed), signal)) {
-      let tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
+      let tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
       if (!adopt(tail, position, followed, isFirst)) return true;
       isFirst = false;
       onTail?.();
       while (position.after < tail.last && !signal.aborted) {
-        const page = await pageAt(transport, followed, position, signal);
+        const page = await fetchFollowPage(transport, followed, position, signal);
         if (page === undefined) return true;
         tail = page;
         yield* rowsOf(page, position, signal);
@@ -176,7 +176,7 @@ export function followIn(
     }
     return false;
   }
-  return stoppable(async function* (left) {
+  return toAbortableWatch(async function* (left) {
     const signal = position.signal === undefined ? left : AbortSignal.any([position.signal, left]);
     try {
       if (!signal.aborted && (yield* read(signal))) onRemoved?.();
@@ -186,16 +186,20 @@ export function followIn(
   });
 }
 
-function* rowsOf({ born, rows, upTo }: FollowedPage, position: Position, signal: AbortSignal): Generator<CursorRow> {
-  for (const [key, bytes] of rows) if (!signal.aborted) yield rowOf(born, key, decodeValue(bytes));
+function* rowsOf(
+  { born, rows, upTo }: FollowedPage,
+  position: FollowPosition,
+  signal: AbortSignal,
+): Generator<CursorRow> {
+  for (const [key, bytes] of rows) if (!signal.aborted) yield rowWithCursor(born, key, decodeValue(bytes));
   position.after = Math.max(position.after, upTo);
 }
 
 /** Fetches the next page of rows for a reader. Returns undefined if the reader must stop because of `untilRemoved`. */
-export async function pageAt(
+export async function fetchFollowPage(
   transport: Pick<FollowTransport, "page">,
-  followed: Followed,
-  position: Position,
+  followed: FollowedCollection,
+  position: FollowPosition,
   signal: AbortSignal,
 ): Promise<FollowedPage | undefined> {
   const { after, last } = position;
@@ -213,7 +217,12 @@ export async function pageAt(
  * the position. Throws DL_ERR_OBJECT_REPLACED if it does not. Returns false if the reader must stop because of
  * `untilRemoved`. `isPresent` is true if `tail` is at least as recent as everything that the reader has received.
  */
-function adopt(tail: Tail, position: Position, { type, key, collection }: Followed, isPresent: boolean): boolean {
+function adopt(
+  tail: CollectionTail,
+  position: FollowPosition,
+  { type, key, collection }: FollowedCollection,
+  isPresent: boolean,
+): boolean {
   const { born, after, untilRemoved, hasExisted } = position;
   const isReplaced = born !== 0 && tail.exists && tail.born !== born;
   const isGone = !tail.exists && (hasExisted === true || born !== 0 || after > 0);

@@ -69,7 +69,7 @@ class Methods implements ProxyHandler<object> {
   /** Calls a method. This is deliberately not an async function, which would cost an extra stack frame and promise. */
   #call(name: string, args: readonly unknown[]): Promise<unknown> {
     try {
-      return this.#transport.call(this.#callOf(name, args)).then(returnedBy);
+      return this.#transport.call(this.#callOf(name, args)).then(unwrapAnswer);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -82,22 +82,22 @@ class Methods implements ProxyHandler<object> {
 }
 
 /** Decodes an object's answer: returns the method's return value, or throws the `Refusal` that the method threw. */
-export function returnedBy({ value: bytes, refusal }: ObjectAnswer): unknown {
+export function unwrapAnswer({ value: bytes, refusal }: ObjectAnswer): unknown {
   const value = decodeValue(bytes);
   if (refusal === undefined) return value;
   throw new Refusal(refusal, isPlain(value) ? value : {});
 }
 
 function watchOf(query: Message, transport: HandleTransport): ObjectWatch<unknown> {
-  return stoppable(async function* (signal) {
+  return toAbortableWatch(async function* (signal) {
     for await (const { value, index } of transport.watch(query.key, encodeWatchQuery(query), signal)) {
-      yield returnedBy(decodeWatchAnswer(value, index));
+      yield unwrapAnswer(decodeWatchAnswer(value, index));
     }
   });
 }
 
 /** Wraps an async generator in an ObjectWatch. The signal that `read` gets aborts when the consumer stops iterating. */
-export function stoppable<Answer>(read: (signal: AbortSignal) => AsyncGenerator<Answer>): ObjectWatch<Answer> {
+export function toAbortableWatch<Answer>(read: (signal: AbortSignal) => AsyncGenerator<Answer>): ObjectWatch<Answer> {
   const left = new AbortController();
   const answers = read(left.signal);
   const watch: ObjectWatch<Answer> = {

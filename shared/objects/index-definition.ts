@@ -3,8 +3,8 @@
  * into a function that has these two properties, so that every index of a definition can be called.
  */
 import { invalid } from "../input/arguments.js";
-import { optionsOf } from "./collection.js";
-import { type IndexInput, shown } from "./order.js";
+import { checkOptionsObject } from "./collection.js";
+import { describeWithoutContent, type IndexInput } from "./order.js";
 
 type IndexFunction<State = never> = (state: State) => IndexInput | undefined;
 
@@ -26,9 +26,9 @@ export function indexFunctionOf(
     checkFunction(what, given);
     return given as IndexFunction;
   }
-  const { version, value } = optionsOf(given, what, ["version", "value"]);
+  const { version, value } = checkOptionsObject(given, what, ["version", "value"]);
   if (!Number.isSafeInteger(version) || Number(version) < 1) {
-    throw invalid(`${what}.version is ${shown(version)}, expected a whole number from 1`);
+    throw invalid(`${what}.version is ${describeWithoutContent(version)}, expected a whole number from 1`);
   }
   checkFunction(`${what}.value`, value);
   // Wrap the application's function instead of adding properties to it, because it may serve several indexes.

@@ -4,7 +4,7 @@ import type { ValueReader, ValueWriter } from "./value.js";
 const NOTHING = new Uint8Array(0);
 
 /** The warning that is shown in the plan of every admin request that lets objects run after a restore from a backup. */
-export const REPEATED_IDS =
+export const REPEATED_EFFECT_IDS_WARNING =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
 
 /** A command to run on an object. */
@@ -17,7 +17,7 @@ export interface Message {
 }
 
 /** Identifies an effect that calls the object which started it. */
-export interface Origin {
+export interface EffectCallOrigin {
   /**
    * Identifies the object that started the effect. If that object is removed and created again, the new object has
    * another incarnation, and the call never reaches it.
@@ -27,8 +27,8 @@ export interface Origin {
 }
 
 /** A call that an effect makes to an object. `origin` is set if it calls the object that started the effect. */
-export interface InsideMessage extends Message {
-  readonly origin?: Origin | undefined;
+export interface EffectCallMessage extends Message {
+  readonly origin?: EffectCallOrigin | undefined;
   /** The version of the called object type in the code that runs the effect. Set only from feature level 5 on. */
   readonly from?: number | undefined;
 }
@@ -37,14 +37,14 @@ export interface InsideMessage extends Message {
  * Writes the message, then the optional origin and version. If there is a version but no origin, the incarnation is
  * written as 0.
  */
-export function writeInsideMessage(w: ValueWriter, message: InsideMessage): ValueWriter {
+export function writeEffectCallMessage(w: ValueWriter, message: EffectCallMessage): ValueWriter {
   const { origin, from } = message;
   writeMessage(w, message);
   if (origin !== undefined || from !== undefined) w.varint(origin?.incarnation ?? 0).varint(origin?.taskId ?? 0);
   return from === undefined ? w : w.varint(from);
 }
 
-export function readInsideMessage(r: ValueReader): InsideMessage {
+export function readEffectCallMessage(r: ValueReader): EffectCallMessage {
   const message = readMessage(r);
   if (r.isAtEnd) return message;
   const origin = { incarnation: r.varint(), taskId: r.varint() };

@@ -3,8 +3,8 @@
  * handle only that form.
  */
 import { invalid } from "../input/arguments.js";
-import { shown } from "./order.js";
-import { isPromised } from "./schemas.js";
+import { describeWithoutContent } from "./order.js";
+import { detectThenable } from "./schemas.js";
 import { isPlain } from "./value.js";
 
 /**
@@ -20,7 +20,8 @@ type Migrate = (value: unknown, from: number, owner: unknown) => unknown;
  */
 export function migrationOf(what: string, given: unknown): Migrate {
   if (typeof given === "function") return given as Migrate;
-  if (!isPlain(given)) throw invalid(`${what} is ${shown(given)}, expected a function, or steps: { 2: (old) => … }`);
+  if (!isPlain(given))
+    throw invalid(`${what} is ${describeWithoutContent(given)}, expected a function, or steps: { 2: (old) => … }`);
   const steps = Object.entries(given).map(([name, run]) => {
     const version = /^[1-9]\d*$/.test(name) ? Number(name) : 0;
     if (version < 2) throw invalid(`${what} has a step "${name}", expected the version that it converts to, from 2`);
@@ -33,7 +34,7 @@ export function migrationOf(what: string, given: unknown): Migrate {
     for (const { version, run } of steps) {
       if (version <= from) continue;
       value = run(value, owner);
-      if (value === undefined || isPromised(value))
+      if (value === undefined || detectThenable(value))
         throw invalid(`step ${version} of ${what} must be synchronous, and return the converted value`);
     }
     return value;

@@ -12,25 +12,25 @@ import { LIMITS } from "../limits.js";
 import type { ShardId } from "../types/ids.js";
 import type { ChangedObject, ChangeLogStatus, ChangesPage, ChangesRequest, RemovedObject } from "./changes.js";
 import type { Row } from "./collection.js";
-import { countOf } from "./collection.js";
+import { checkWholeNumber } from "./collection.js";
 import { LAST_ROWS_MAX } from "./cursor.js";
 import { checkKey } from "./define.js";
 import { parseBacklogRequest } from "./feed-backlog.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { PAGE_HITS } from "./find.js";
-import type { Followed, FollowedPage, PageRequest } from "./follow.js";
+import type { FollowedCollection, FollowedPage, PageRequest } from "./follow.js";
 import type { ImportId, ImportMode, ImportState, PageResult } from "./imports.js";
-import { type InsideMessage, readInsideMessage, writeInsideMessage } from "./message.js";
+import { type EffectCallMessage, readEffectCallMessage, writeEffectCallMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
 import { type ObjectAnswer, OPERATION_TYPE } from "./port.js";
 import {
-  type Freezing,
+  type FreezeResult,
   type InheritedAttempts,
-  type RetireOrder,
-  retireOrderOf,
-  type SplitOrder,
-  splitOrderOf,
+  parseRetireStepRequest,
+  parseSplitStepRequest,
+  type RetireStepRequest,
+  type SplitStepRequest,
 } from "./split.js";
 import { decodeValue, encodeValue, isPlain, type Plain, ValueReader, ValueWriter } from "./value.js";
 
@@ -133,9 +133,9 @@ export interface EncodedCollection {
 export type CollectionSizes = readonly (readonly [name: string, size: number])[];
 
 /** The name under which `CollectionSizes` lists the number of unfinished effects. No collection can have this name. */
-export const EFFECTS = "";
+export const EFFECT_COUNT_KEY = "";
 /** The name under which `CollectionSizes` lists the number of replies that the object awaits. */
-export const REPLIES = "\0";
+export const REPLY_COUNT_KEY = "\0";
 
 /** A record as it is sent to or from a shard. */
 export type EncodedRecord = Omit<
@@ -157,7 +157,7 @@ export type EncodedRecord = Omit<
 };
 
 /** Upper bound of the bytes that the collections and timers of a record take in a page. */
-export function sizeOfParts({ collections = [], timers = [] }: EncodedRecord): number {
+export function sizeOfRowsAndTimers({ collections = [], timers = [] }: EncodedRecord): number {
   const timerBytes = timers.reduce((sum, timer) => sum + sizeOfTimer(timer), 0);
   return collections.reduce(
     (sum, { rows }) => rows.reduce((bytes, row) => bytes + sizeOfRow(row), sum + 320),
@@ -178,8 +178,8 @@ export interface ExportPage {
   /** Asks for the `revision` of each object. Shards below feature level 7 ignore this field. */
   readonly withRevisions?: boolean;
   /**
-   * `records` and `bytes` limit the size of the answer. They override the defaults in `PAGE`, and may be up to
-   * `EXPORT_PAGES_MAX` times as large. Hosts before version 0.5 ignore them.
+   * `records` and `bytes` limit the size of the answer. They override the defaults in `EXPORT_PAGE_LIMITS`, and may be
+   * up to `EXPORT_PAGES_MAX` times as large. Hosts before version 0.5 ignore them.
    */
   readonly records?: number;
   readonly bytes?: number;
@@ -498,7 +498,7 @@ export const OUTCOMES_MAX = 255;
  * The limits at which a page of an export or import ends. `records` is one less than the maximum number of outcomes in
  * a log entry, because an import needs one outcome for its answer.
  */
-export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1, rows: 4_096 } as const;
+export const EXPORT_PAGE_LIMITS = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1, rows: 4_096 } as const;
 
 /** Selects alarms, messages, timers and effects. A field that is left out matches every task. */
 export interface TaskSelection {
@@ -539,8 +539,8 @@ export interface AmendedCounts {
 export type RepairedPage = AmendedCounts & { readonly next: Cursor | undefined };
 
 /** A shard's answer to a delivery of messages from another shard. */
-export interface Receipt {
-  readonly closed: readonly ClosedTarget[];
+export interface DeliveryReceipt {
+  readonly closed: readonly BackpressureTarget[];
   /**
    * The highest message number that the receiving shard has seen from the sender. It is 0 if the receiving shard does
    * not support lowering this number (a rewind), which a sender requests after it was restored.
@@ -552,7 +552,7 @@ export interface Receipt {
  * An object, or without `key` a whole object type, that refuses new messages because of backpressure. It refuses the
  * senders whose kind (`Sender` in nodehost/objects/run/backpressure.ts) is `stops` or lower.
  */
-export interface ClosedTarget {
+export interface BackpressureTarget {
   readonly type: string;
   readonly key?: string;
   readonly stops: number;
@@ -641,10 +641,10 @@ export const OPERATIONS = {
    */
   exists: operation<ObjectName, boolean>({ role: "admin", isOpenToBrowsers: true, parse: fields(objectNameOf) }),
   /** A call that an effect makes. The operation returns the object's answer. */
-  inside: operation<InsideMessage, unknown>({
+  inside: operation<EffectCallMessage, unknown>({
     role: "admin",
     parse: parseInside,
-    encode: (message) => writeInsideMessage(new ValueWriter(), message).finish(),
+    encode: (message) => writeEffectCallMessage(new ValueWriter(), message).finish(),
   }),
   /**
    * Makes the runner handle an expired object before other tasks, and resolves when that is done. Hosts before 0.4 lack
@@ -652,7 +652,7 @@ export const OPERATIONS = {
    */
   expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
   /** Delivers messages from another shard. The argument is an encoded log entry that contains them. */
-  deliver: operation<Uint8Array, Receipt>({ role: "admin", parse: parseDelivery }),
+  deliver: operation<Uint8Array, DeliveryReceipt>({ role: "admin", parse: parseDelivery }),
   /**
    * Forwards the claims and results of effect attempts that began in the shard from which this shard was split. The
    * argument is an encoded log entry that contains them.
@@ -686,27 +686,40 @@ export const OPERATIONS = {
   /** Exports the next page of the objects of one type. An empty page ends the export. */
   export: operation<ExportPage, readonly EncodedRecord[]>({
     role: "admin",
-    parse: fields(({ type, after, exact, withStamps, withRevisions, records = PAGE.records, bytes = PAGE.bytes }) => ({
-      type: nameOf(type),
-      after: text(after),
-      exact: exact === true,
-      withStamps: withStamps === true,
-      withRevisions: withRevisions === true,
-      records: countOf(records, "the records of a page", EXPORT_PAGES_MAX * PAGE.records),
-      bytes: countOf(bytes, "the bytes of a page", EXPORT_PAGES_MAX * PAGE.bytes),
-    })),
+    parse: fields(
+      ({
+        type,
+        after,
+        exact,
+        withStamps,
+        withRevisions,
+        records = EXPORT_PAGE_LIMITS.records,
+        bytes = EXPORT_PAGE_LIMITS.bytes,
+      }) => ({
+        type: nameOf(type),
+        after: text(after),
+        exact: exact === true,
+        withStamps: withStamps === true,
+        withRevisions: withRevisions === true,
+        records: checkWholeNumber(records, "the records of a page", EXPORT_PAGES_MAX * EXPORT_PAGE_LIMITS.records),
+        bytes: checkWholeNumber(bytes, "the bytes of a page", EXPORT_PAGES_MAX * EXPORT_PAGE_LIMITS.bytes),
+      }),
+    ),
   }),
   /**
    * Exports the next rows of a large collection. An empty page ends the list. `version` is the version in the object's
    * exported record.
    */
-  rows: operation<Followed & After<RowKey> & { readonly version?: number | undefined }, readonly EncodedRow[]>({
+  rows: operation<
+    FollowedCollection & After<RowKey> & { readonly version?: number | undefined },
+    readonly EncodedRow[]
+  >({
     role: "admin",
     parse: fields((given) => ({
       ...objectNameOf(given),
       collection: nameOf(given["collection"]),
       after: given["after"] as RowKey | undefined,
-      version: given["version"] === undefined ? undefined : countOf(given["version"], "version"),
+      version: given["version"] === undefined ? undefined : checkWholeNumber(given["version"], "version"),
     })),
   }),
   /** Exports the next page of timers of an object that has too many for its record. */
@@ -768,7 +781,7 @@ export const OPERATIONS = {
    * `rowVersion` and the versions of rows.
    */
   stage: operation<
-    Omit<Followed, "key"> &
+    Omit<FollowedCollection, "key"> &
       Pick<EncodedCollection, "isRetired"> & {
         readonly id: string;
         readonly part: number;
@@ -785,7 +798,7 @@ export const OPERATIONS = {
       collection: nameOf(collection),
       ...(isRetired === true && { isRetired }),
       id: nameOf(id),
-      part: countOf(part, "part"),
+      part: checkWholeNumber(part, "part"),
       rows: list(rows, `the rows of ${nameOf(collection)}`),
     })),
   }),
@@ -806,7 +819,7 @@ export const OPERATIONS = {
     role: "admin",
     level: 3,
     parse: fields(({ type, key, timers, missingPages }) => ({
-      missingPages: missingPages === undefined ? undefined : countOf(missingPages, "missingPages"),
+      missingPages: missingPages === undefined ? undefined : checkWholeNumber(missingPages, "missingPages"),
       type: nameOf(type),
       key: text(key),
       timers: list(timers, `the timers of ${nameOf(type)}`),
@@ -827,8 +840,8 @@ export const OPERATIONS = {
     parse: fields(({ position, firstSlot, lastSlot, types, asRecords, ...others }) => ({
       ...parseBacklogRequest(others),
       position: position instanceof Uint8Array ? position : undefined,
-      firstSlot: countOf(firstSlot, "firstSlot"),
-      lastSlot: countOf(lastSlot, "lastSlot"),
+      firstSlot: checkWholeNumber(firstSlot, "firstSlot"),
+      lastSlot: checkWholeNumber(lastSlot, "lastSlot"),
       types: types === undefined ? undefined : list(types, "types").map(nameOf),
       asRecords: asRecords === true,
     })),
@@ -848,14 +861,19 @@ export const OPERATIONS = {
    * `freeze`, `thaw` and `retire` are the three steps of a split (split.ts). `freeze` stops the shard from accepting
    * commands. Repeat it until it returns a nonzero `sealedIndex`, from which on the shard's data no longer changes.
    */
-  freeze: operation<SplitOrder, Freezing>({ role: "admin", level: 4, checksApp: true, parse: fields(splitOrderOf) }),
+  freeze: operation<SplitStepRequest, FreezeResult>({
+    role: "admin",
+    level: 4,
+    checksApp: true,
+    parse: fields(parseSplitStepRequest),
+  }),
   /**
    * Lets a shard accept commands: a new shard of a split, or the original shard if the split was aborted. A `freeze`
    * for the same split that arrives later does nothing.
    */
-  thaw: operation<SplitOrder, undefined>({ role: "admin", level: 4, parse: fields(splitOrderOf) }),
+  thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
   /** Deletes the objects of a shard that was split. The shard then forwards their calls to the new shards. */
-  retire: operation<RetireOrder, undefined>({ role: "admin", level: 4, parse: fields(retireOrderOf) }),
+  retire: operation<RetireStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseRetireStepRequest) }),
 } as const;
 
 export type OperationName = keyof typeof OPERATIONS;
@@ -867,7 +885,7 @@ export type Operations = {
     : never;
 };
 
-export type Operate = <Name extends OperationName>(
+export type CallShardOperation = <Name extends OperationName>(
   shardId: ShardId,
   name: Name,
   argument: Operations[Name][0],
@@ -888,7 +906,7 @@ export function operationCall<Name extends OperationName>(
 }
 
 /** Returns a function that calls operations through `send`, and decodes their results. */
-export function operateWith(send: (call: ObjectCall) => Promise<ObjectAnswer>): Operate {
+export function createOperationCaller(send: (call: ObjectCall) => Promise<ObjectAnswer>): CallShardOperation {
   return async (shardId, name, argument) =>
     decodeValue((await send(operationCall(shardId, name, argument))).value) as Operations[typeof name][1];
 }
@@ -944,7 +962,7 @@ function importPageOf({ records, replace, mode }: Plain): ImportPage {
 
 function importIdOf({ key, checksum }: Plain): ImportId {
   checkKey(key);
-  return { key, checksum: countOf(checksum, "the checksum of an import") };
+  return { key, checksum: checkWholeNumber(checksum, "the checksum of an import") };
 }
 
 function progressOf(given: unknown): string {
@@ -970,7 +988,7 @@ function holdOf({ id, forMs = 0 }: Plain): Hold {
 
 function parseBound(args: Uint8Array): number | true {
   const bound = decodeValue(args);
-  return bound === true || countOf(bound, "the size of the change log", LIMITS.changeLogBytesMax);
+  return bound === true || checkWholeNumber(bound, "the size of the change log", LIMITS.changeLogBytesMax);
 }
 
 function parseDelivery(args: Uint8Array): Uint8Array {
@@ -979,9 +997,9 @@ function parseDelivery(args: Uint8Array): Uint8Array {
   throw invalid("the argument of deliver and attempts must be a Uint8Array with an encoded log entry");
 }
 
-function parseInside(args: Uint8Array): InsideMessage {
+function parseInside(args: Uint8Array): EffectCallMessage {
   try {
-    return readInsideMessage(new ValueReader(args));
+    return readEffectCallMessage(new ValueReader(args));
   } catch {
     throw invalid("the call of an effect cannot be read");
   }
@@ -1006,13 +1024,13 @@ function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts:
 
 function parseFind(args: Uint8Array): FindRequest {
   const given = readerFields(args, ["type", "index"], ["from", "to", "query"]);
-  const limit = countOf(given["limit"], "the size of a page", PAGE_HITS);
+  const limit = checkWholeNumber(given["limit"], "the size of a page", PAGE_HITS);
   return { ...(given as Plain & FindRequest), reverse: given["reverse"] === true, limit };
 }
 
 function parseFollow(args: Uint8Array): PageRequest {
   const given = readerFields(args, ["type", "key", "collection"]);
   checkKey(given["key"]);
-  if (given["last"] !== undefined) countOf(given["last"], "last of follow", LAST_ROWS_MAX);
-  return { ...(given as Plain & Followed), after: countOf(given["after"] ?? 0, "after of follow") };
+  if (given["last"] !== undefined) checkWholeNumber(given["last"], "last of follow", LAST_ROWS_MAX);
+  return { ...(given as Plain & FollowedCollection), after: checkWholeNumber(given["after"] ?? 0, "after of follow") };
 }

@@ -10,14 +10,14 @@ import type { WatchedValue } from "../types/watched-value.js";
  * Runs a query (`find`) once there is memory for its answer, and counts the answer against the memory limit. Rejects
  * with DL_ERR_SYSTEM_BUSY.
  */
-export type LookUp = <T>(find: () => T | Promise<T>) => Promise<T>;
+export type MemoryLimitedQuery = <T>(find: () => T | Promise<T>) => Promise<T>;
 
 /** Time limit and cancellation of a call. */
 export interface ObjectCallOptions {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
   /** Wraps each query, to limit memory. Set by callers whose answers are buffered on this host. @internal */
-  readonly lookUp?: LookUp;
+  readonly lookUp?: MemoryLimitedQuery;
 }
 
 /** Identifies a command over all of its attempts, so that the command is applied once. */
@@ -59,7 +59,7 @@ export interface ObjectCall {
   /** If true, the call is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean | undefined;
   /**
-   * Only for a type with the prefix `BROWSER_MARK`. True if the web server's own code makes the call, and not a
+   * Only for a type with the prefix `BROWSER_TYPE_PREFIX`. True if the web server's own code makes the call, and not a
    * browser, so that the call needs no schemas and no `authorize`. @internal
    */
   readonly isFromServer?: boolean | undefined;
@@ -79,18 +79,18 @@ export interface ObjectAnswer {
  * Receives the result of each call of a batch, exactly once. Its methods must not throw or make further calls.
  * @internal
  */
-export interface Recipient {
+export interface BatchResultSink {
   answer(position: number, answer: ObjectAnswer): void;
   fail(position: number, error: unknown): void;
 }
 
 /** Refers to one call of a batch by its position. @internal */
-export interface Positioned {
+export interface BatchCallRef {
   readonly position: number;
 }
 
 /** Object calls for one shard that have arrived together. None of them is a shard operation. @internal */
-export interface CallBatch extends Recipient {
+export interface CallBatch extends BatchResultSink {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
@@ -100,7 +100,7 @@ export interface CallBatch extends Recipient {
    * Runs `find` for each query once there is memory for its answer, and completes the query with what `find` returns or
    * throws. Never rejects.
    */
-  lookUp<Query extends Positioned>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
+  lookUp<Query extends BatchCallRef>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
 }
 
 /** Asks for the keys of a shard's objects of one type, in the order in which JavaScript sorts strings. */
@@ -159,7 +159,7 @@ export const OPERATION_TYPE = "";
  * role `web`, and states the caller's name. No type name contains this character, so hosts of version 0.2 refuse such a
  * call.
  */
-export const BROWSER_MARK = "@";
+export const BROWSER_TYPE_PREFIX = "@";
 
 /** Maximum length of the name of a user. */
 export const CALLER_CHARS_MAX = 256;
@@ -169,7 +169,7 @@ export function isOperationCall({ type }: Pick<ObjectCall, "type">): boolean {
   return type === OPERATION_TYPE;
 }
 
-/** Returns the type name without the prefix `BROWSER_MARK`, or undefined if it does not have that prefix. */
-export function typeForBrowser(type: string): string | undefined {
-  return type.startsWith(BROWSER_MARK) ? type.slice(BROWSER_MARK.length) : undefined;
+/** Returns the type name without the prefix `BROWSER_TYPE_PREFIX`, or undefined if it does not have that prefix. */
+export function stripBrowserPrefix(type: string): string | undefined {
+  return type.startsWith(BROWSER_TYPE_PREFIX) ? type.slice(BROWSER_TYPE_PREFIX.length) : undefined;
 }

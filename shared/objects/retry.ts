@@ -1,6 +1,6 @@
 /** `RetryAfter` and `GiveUp`: the errors that an effect throws to delay its next attempt, or to stop retrying. */
 import { isError } from "../kinds.js";
-import { shown } from "./order.js";
+import { describeWithoutContent } from "./order.js";
 
 /** Registered symbols that mark these errors, so that all copies of this package recognize each other's errors. */
 const RETRY_AFTER = Symbol.for("drumline.retryAfter");
@@ -26,7 +26,10 @@ export class RetryAfter extends Error {
   /** Throws a TypeError unless `ms` is a finite number. */
   constructor(ms: number, options?: { readonly cause?: unknown }) {
     if (!Number.isFinite(ms))
-      throw new TypeError(`the pause of RetryAfter is ${shown(ms)}, expected a number of milliseconds`, options);
+      throw new TypeError(
+        `the pause of RetryAfter is ${describeWithoutContent(ms)}, expected a number of milliseconds`,
+        options,
+      );
     super(`retry after ${ms} ms`, options);
     this.ms = ms;
   }

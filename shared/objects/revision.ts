@@ -4,7 +4,7 @@
  */
 import { hex32 } from "../codec/mix.js";
 import { invalid } from "../input/arguments.js";
-import { shown } from "./order.js";
+import { describeWithoutContent } from "./order.js";
 import { isPlain } from "./value.js";
 
 export function revisionText(index: number, checksum: number): string {
@@ -20,6 +20,6 @@ export function isConditional(record: unknown): boolean {
 export function checkRevision(revision: unknown, what: string): void {
   if (typeof revision === "string" && /^\d+-[0-9a-f]{8}$/.test(revision)) return;
   throw invalid(
-    `ifRevision of ${what} is ${shown(revision)}, expected the revision of an export with revisions, such as "17-5d41402a"`,
+    `ifRevision of ${what} is ${describeWithoutContent(revision)}, expected the revision of an export with revisions, such as "17-5d41402a"`,
   );
 }

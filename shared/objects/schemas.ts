@@ -4,7 +4,7 @@
  */
 
 import { types } from "node:util";
-import { PHRASES } from "../codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../codec/older-peers.js";
 import { errorText } from "../errors.js";
 
 interface Issue {
@@ -62,7 +62,7 @@ export function isArgumentSchema(value: unknown): value is ArgumentSchema {
  * True for a promise of any realm or library (any thenable). As a side effect, it suppresses the rejection of a native
  * promise, because an unhandled rejection would crash the process.
  */
-export function isPromised(value: unknown): value is PromiseLike<unknown> {
+export function detectThenable(value: unknown): value is PromiseLike<unknown> {
   if (typeof value !== "object" || value === null || typeof Reflect.get(value, "then") !== "function") return false;
   // Do not touch other thenables: a query builder, for example, would start its query.
   if (types.isPromise(value)) value.catch(() => {});
@@ -75,19 +75,22 @@ export function isPromised(value: unknown): value is PromiseLike<unknown> {
  */
 export function checkArguments(args: readonly unknown[], schemas: readonly ArgumentSchema[], what: string): unknown[] {
   if (args.length > schemas.length) {
-    throw new WrongArguments(`${PHRASES.argumentCount(what, args.length)} ${schemas.length}`);
+    throw new WrongArguments(`${STABLE_ERROR_PHRASES.argumentCount(what, args.length)} ${schemas.length}`);
   }
   return schemas.map((schema, i) => {
     const result = validate(args[i], schema);
     if ("thrown" in result) {
-      throw new WrongArguments(`${PHRASES.argument(what, i + 1)}: ${PHRASES.schemaThrew} an exception`, {
-        cause: result.thrown,
-      });
+      throw new WrongArguments(
+        `${STABLE_ERROR_PHRASES.argument(what, i + 1)}: ${STABLE_ERROR_PHRASES.schemaThrew} an exception`,
+        {
+          cause: result.thrown,
+        },
+      );
     }
     if (result.issues === undefined) return result.value;
     const [{ message, path = [] } = { message: "it does not fit its schema" }] = result.issues;
     const place = path.map((step) => `.${String(typeof step === "object" ? step.key : step)}`).join("");
-    throw new WrongArguments(`${PHRASES.argument(what, i + 1)}${place}: ${message}`);
+    throw new WrongArguments(`${STABLE_ERROR_PHRASES.argument(what, i + 1)}${place}: ${message}`);
   });
 }
 
@@ -98,7 +101,7 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
     return { issues: [{ message: `expected ${expected}, received ${value === null ? "null" : typeof value}` }] };
   }
   const result = schema["~standard"].validate(value);
-  if (!isPromised(result)) return result;
+  if (!detectThenable(result)) return result;
   // The result is a promise. zod also returns one after any exception, because it then retries asynchronously. Its
   // synchronous `safeParse` shows whether the schema threw or is really asynchronous.
   try {
@@ -106,5 +109,7 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
   } catch (thrown) {
     if (!errorText(thrown).includes("during synchronous parse")) return { thrown };
   }
-  return { issues: [{ message: `${PHRASES.schemaIsAsynchronous}, but commands and queries run at once` }] };
+  return {
+    issues: [{ message: `${STABLE_ERROR_PHRASES.schemaIsAsynchronous}, but commands and queries run at once` }],
+  };
 }

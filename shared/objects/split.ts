@@ -8,7 +8,7 @@ import type { Plain } from "./value.js";
 /**
  * A request that belongs to one split. Split ids increase from 1. A request for a split that has ended has no effect.
  */
-export interface SplitOrder {
+export interface SplitStepRequest {
   readonly splitId: number;
 }
 
@@ -21,12 +21,12 @@ export interface ChildShard {
   readonly firstSlot: number;
 }
 
-export interface RetireOrder extends SplitOrder {
+export interface RetireStepRequest extends SplitStepRequest {
   /** Two shards, in the order of their slots. */
   readonly children: readonly ChildShard[];
 }
 
-export interface Freezing {
+export interface FreezeResult {
   /**
    * The log index from which on the shard's data no longer changes, and at which the two new shards begin. It is 0
    * until the shard has reached that phase (sealed, and later retired) in this split.
@@ -45,19 +45,19 @@ export interface InheritedAttempts {
   readonly running: readonly number[];
 }
 
-export function splitOrderOf({ splitId }: Plain): SplitOrder {
+export function parseSplitStepRequest({ splitId }: Plain): SplitStepRequest {
   if (isPositive(splitId)) return { splitId };
   throw invalid("the id of a split must be a whole number from 1");
 }
 
-export function retireOrderOf(given: Plain): RetireOrder {
+export function parseRetireStepRequest(given: Plain): RetireStepRequest {
   const list: readonly unknown[] = Array.isArray(given["children"]) ? given["children"] : [];
   const children = list.map((child) => ({ shardId: Object(child).shardId, firstSlot: Object(child).firstSlot }));
-  if (areChildren(children)) return { ...splitOrderOf(given), children };
+  if (areValidChildShards(children)) return { ...parseSplitStepRequest(given), children };
   throw invalid(`a split has two children, with different shard ids and rising first slots below ${SLOTS}`);
 }
 
-export function areChildren(children: readonly ChildShard[]): boolean {
+export function areValidChildShards(children: readonly ChildShard[]): boolean {
   const [low, high] = children;
   if (low === undefined || high === undefined || children.length > 2) return false;
   const isValid = ({ shardId, firstSlot }: ChildShard) => isPositive(shardId) && isSafeUint(firstSlot);

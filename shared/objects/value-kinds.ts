@@ -9,10 +9,10 @@ import { isBytes } from "../kinds.js";
 
 export type Plain = Record<string, unknown>;
 /** A plain object or an array: the parts of a state that are changed in place. */
-export type Tree = Plain | unknown[];
+export type StateContainer = Plain | unknown[];
 
 /** What the encoding of a value would lose. */
-export interface Loss {
+export interface EncodingLoss {
   /** The property that would be lost. Undefined if the problem is the value itself, such as its class. */
   readonly key?: string | symbol;
   readonly reason: string;
@@ -79,7 +79,7 @@ function classNameOf(prototype: object | null): unknown {
  * Returns what encoding this value would lose. Only the value itself is checked, not its nested parts. Returns
  * undefined if nothing would be lost, or if the value is of an unsupported kind.
  */
-export function lossOf(value: object): Loss | undefined {
+export function findEncodingLoss(value: object): EncodingLoss | undefined {
   if (Array.isArray(value)) return classLoss(value, Array) ?? propertyLoss(value, true);
   if (isPlain(value)) return propertyLoss(value, false);
   if (isBytes(value)) return (Buffer.isBuffer(value) ? undefined : classLoss(value, Uint8Array)) ?? bytesLoss(value);
@@ -88,7 +88,10 @@ export function lossOf(value: object): Loss | undefined {
   return type && (classLoss(value, type) ?? extra(Reflect.ownKeys(value)[0], `a ${type.name}`));
 }
 
-function classLoss(value: object, type: { readonly name: string; readonly prototype: unknown }): Loss | undefined {
+function classLoss(
+  value: object,
+  type: { readonly name: string; readonly prototype: unknown },
+): EncodingLoss | undefined {
   const prototype: object | null = Object.getPrototypeOf(value);
   if (prototype === type.prototype || classNameOf(prototype) === type.name) return undefined;
   return { reason: `has a class of its own, which is not stored: use a plain ${type.name}` };
@@ -99,7 +102,7 @@ function classLoss(value: object, type: { readonly name: string; readonly protot
  * must count as plain Dates, even after the fake timers are removed. The fake dates of Sinon, Jest and Vitest are
  * recognized by a non-enumerable property `constructor` that refers to the real class.
  */
-function dateLoss(date: Date): Loss | undefined {
+function dateLoss(date: Date): EncodingLoss | undefined {
   const own = Object.getOwnPropertyDescriptor(date, "constructor");
   const isFaked = own?.enumerable === false && own.value?.name === "Date";
   const loss = isFaked ? undefined : classLoss(date, { name: "Date", prototype: Date.prototype });
@@ -109,7 +112,7 @@ function dateLoss(date: Date): Loss | undefined {
   );
 }
 
-function propertyLoss(value: object, isArray: boolean): Loss | undefined {
+function propertyLoss(value: object, isArray: boolean): EncodingLoss | undefined {
   const names = Object.getOwnPropertyNames(value);
   // The keys of an array are its indexes, then "length", then all others.
   if (isArray && names.at(-1) !== "length") return extra(names.at(-1), "an array");
@@ -127,20 +130,20 @@ function propertyLoss(value: object, isArray: boolean): Loss | undefined {
  * Finds extra properties of a byte array, which encoding would lose. It compares the array with a plain view of the
  * same bytes, because listing the keys would create a string for each byte.
  */
-function bytesLoss(bytes: Uint8Array): Loss | undefined {
+function bytesLoss(bytes: Uint8Array): EncodingLoss | undefined {
   const bare = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (isDeepStrictEqual(bytes, Object.setPrototypeOf(bare, Object.getPrototypeOf(bytes)))) return undefined;
   return extra(Reflect.ownKeys(bytes)[bytes.byteLength], "a Uint8Array");
 }
 
-function extra(key: string | symbol | undefined, owner: string): Loss | undefined {
+function extra(key: string | symbol | undefined, owner: string): EncodingLoss | undefined {
   return key === undefined ? undefined : { key, reason: `is a property of ${owner}, which stores only its elements` };
 }
 
 /** Formats the path from a value to one of its parts like code: `.items[2].due`. */
-export function placeOf(keys: readonly unknown[]): string {
+export function formatPropertyPath(keys: readonly unknown[]): string {
   if (keys.length <= 2 * STEPS_SHOWN + 1) return keys.map(stepOf).join("");
-  return `${placeOf(keys.slice(0, STEPS_SHOWN))}…${placeOf(keys.slice(-STEPS_SHOWN))}`;
+  return `${formatPropertyPath(keys.slice(0, STEPS_SHOWN))}…${formatPropertyPath(keys.slice(-STEPS_SHOWN))}`;
 }
 
 function stepOf(key: unknown): string {

@@ -18,23 +18,23 @@ import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
 import { invalid } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
-import { NONE } from "../lazy-list.js";
-import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../types/features.js";
+import { EMPTY_LIST } from "../lazy-list.js";
+import { FEATURE_LEVEL, levelNeededMessage, shardSupports } from "../types/features.js";
 import {
   datesIn,
+  findEncodingLoss,
+  formatPropertyPath,
   isDate,
   isDictionary,
   isMap,
   isPlain,
   isSet,
-  lossOf,
   millisecondsOf,
   type Plain,
-  placeOf,
-  type Tree,
+  type StateContainer,
 } from "./value-kinds.js";
 
-export { isPlain, type Plain, type Tree };
+export { isPlain, type Plain, type StateContainer };
 
 export const Tag = {
   Undefined: 0,
@@ -109,7 +109,7 @@ export const PORTABLE: Encoding = { exact: false, strict: false, draft: undefine
 export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
 
 /** True if a shard at this feature level preserves objects without a prototype and holes in arrays in its states. */
-export function isExactAt(level: number): boolean {
+export function supportsExactValues(level: number): boolean {
   return shardSupports(level, "exactValues");
 }
 
@@ -175,13 +175,13 @@ export function decodeValue(bytes: Uint8Array): unknown {
  * Throws DL_ERR_INVALID_ARGUMENT unless the value can be the root of a state: a plain object or an array. Its nested
  * parts are checked later, when it is encoded.
  */
-export function checkTree(state: unknown, what: string): Tree {
+export function checkTree(state: unknown, what: string): StateContainer {
   if (isPlain(state) || Array.isArray(state)) return state;
   throw invalid(`${what} must be a plain object or an array`);
 }
 
 /** Reads a state. Throws MalformedError. */
-export function readTree(reader: ValueReader): Tree {
+export function readTree(reader: ValueReader): StateContainer {
   const value = reader.value();
   if (isPlain(value) || Array.isArray(value)) return value;
   throw new MalformedError("a state is not a plain object or an array");
@@ -387,7 +387,7 @@ export class ValueWriter {
   }
 
   /** Writes a stored state in the `EXACT` encoding, whichever encoding the writer uses for other values. */
-  exact(state: Tree): this {
+  exact(state: StateContainer): this {
     const encoding = this.#encoding;
     this.#encoding = EXACT;
     this.value(state);
@@ -450,13 +450,13 @@ export class ValueWriter {
 
   #date(timeMs: number): void {
     if (Number.isNaN(timeMs)) throw this.#refusal("is an invalid Date: use a valid one, or null");
-    if (!shardSupports(this.#level, "dates")) throw this.#refusal(levelNeeded("is a Date, which", "dates"));
+    if (!shardSupports(this.#level, "dates")) throw this.#refusal(levelNeededMessage("is a Date, which", "dates"));
     this.u8(Tag.Date).#number(timeMs);
   }
 
   /** Throws if encoding `value`, which is about to be written, would lose part of it, such as a getter. */
   checkWhole(value: object): void {
-    const loss = lossOf(value);
+    const loss = findEncodingLoss(value);
     if (loss !== undefined) throw this.#refusal(loss.reason, loss.key);
   }
 
@@ -507,7 +507,7 @@ export class ValueWriter {
     const path = this.#path.slice(1, this.#depth + 1);
     const owners = this.#owners.slice(0, this.#depth);
     const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
-    const place = placeOf(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
+    const place = formatPropertyPath(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
     const text = cycle === -1 ? reason : "refers to a value that contains it, which is a cycle: store an id instead";
     // After "state", a path reads naturally as code. After a method's name, it would look like part of that name.
     const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
@@ -593,7 +593,7 @@ export class ValueReader {
   list<T>(read: (reader: this) => T): readonly T[] {
     if (this.#bytes[this.#at] !== 0) return this.items(read);
     this.#at += 1;
-    return NONE;
+    return EMPTY_LIST;
   }
 
   /** Reads a length-prefixed byte array, and returns it as a view into the input. */

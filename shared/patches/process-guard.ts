@@ -10,7 +10,7 @@
  * wrapper: a library calls the value that it has replaced, and a shared wrapper would call that library again in a
  * loop.
  *
- * All copies of the package in a process share one storage, so the shape of `Store` must not change.
+ * All copies of the package in a process share one storage, so the shape of `EffectContextStore` must not change.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { warnNoEffect } from "./no-effect.js";
@@ -22,12 +22,12 @@ export const EFFECT_STORAGE = "drumline.effects";
  * The AsyncLocalStorage store of a running effect. `Scope` represents one attempt of the effect. The watchdog's thread
  * calls `blame` if the attempt blocks the event loop.
  */
-export interface Store<Scope> {
+export interface EffectContextStore<Scope> {
   readonly scope: Scope & { mark(): void };
   readonly scopes: { blame(scope: Scope): void; onStray(scope: Scope, error: unknown, origin: string): void };
 }
 
-export type Storage<Scope> = AsyncLocalStorage<Store<Scope> | undefined>;
+export type EffectContextStorage<Scope> = AsyncLocalStorage<EffectContextStore<Scope> | undefined>;
 type Callable = (...args: never[]) => unknown;
 
 /**
@@ -38,7 +38,7 @@ const WRAPPER = Symbol.for("drumline.wrapper");
 /** True before Node 24, where an exception from a microtask is reported outside the microtask's async context. */
 const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
 
-export function storageOfProcess<Scope>(): Storage<Scope> {
+export function storageOfProcess<Scope>(): EffectContextStorage<Scope> {
   const key = Symbol.for(EFFECT_STORAGE);
   if (!(key in process)) Object.defineProperty(process, key, { value: new AsyncLocalStorage() });
   return Reflect.get(process, key);
@@ -48,7 +48,7 @@ export function storageOfProcess<Scope>(): Storage<Scope> {
  * Installs the wrappers of `process.emit` and `queueMicrotask` if they are missing. Call it before each attempt of an
  * effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
  */
-export function guardProcess<Scope>(storage: Storage<Scope>): void {
+export function guardProcess<Scope>(storage: EffectContextStorage<Scope>): void {
   if (!guardsEmit()) guardEmit(storage);
   if (!guardsMicrotasks()) guardMicrotasks(storage);
 }
@@ -70,7 +70,7 @@ function guardsMicrotasks(): boolean {
   return !LOSES_MICROTASKS || isWrapper(globalThis.queueMicrotask);
 }
 
-function guardEmit<Scope>(storage: Storage<Scope>): void {
+function guardEmit<Scope>(storage: EffectContextStorage<Scope>): void {
   let current = guardedEmit(storage, process.emit);
   Reflect.defineProperty(process, "emit", {
     configurable: true,
@@ -84,7 +84,7 @@ function guardEmit<Scope>(storage: Storage<Scope>): void {
   });
 }
 
-function guardedEmit<Scope>(storage: Storage<Scope>, emit: Callable): Callable {
+function guardedEmit<Scope>(storage: EffectContextStorage<Scope>, emit: Callable): Callable {
   if (isWrapper(emit)) return emit;
   return asWrapper(function (this: unknown, ...args: unknown[]): unknown {
     const [event, error] = args;
@@ -98,7 +98,7 @@ function guardedEmit<Scope>(storage: Storage<Scope>, emit: Callable): Callable {
   });
 }
 
-function guardMicrotasks<Scope>(storage: Storage<Scope>): void {
+function guardMicrotasks<Scope>(storage: EffectContextStorage<Scope>): void {
   const queue = globalThis.queueMicrotask;
   const queueMicrotask = (call: () => void): void => {
     const store = storage.getStore();

@@ -14,7 +14,7 @@ import {
   openBlock,
   openBody,
   sealBlock,
-  singleBody,
+  singleEntryBody,
 } from "./block.js";
 
 const key = (sequence: number) => ({ replicaId: 3, incarnation: 7, sequence });
@@ -80,7 +80,7 @@ test("a changed byte and another shard are refused", () => {
 });
 
 test("explicit keys and sessions above 2^53 and unknown flags are refused when the block is opened (P59)", () => {
-  const body = singleBody(EntryType.Application, key(1), Buffer.from("x"), {
+  const body = singleEntryBody(EntryType.Application, key(1), Buffer.from("x"), {
     clientId: "0011223344556677",
     seriesId: 1,
     respondedTo: 0,
@@ -167,7 +167,7 @@ test("metadata next to data, with a command or a session, or proposed, is refuse
   const at = { shardId: 5, firstIndex: 10, term: 2 };
   const flagged = (type: EntryType, cmd: string, flags: number, session = false) => {
     const end = { clientId: "0011223344556677", seriesId: 1, respondedTo: 0 };
-    const body = singleBody(type, key(1), Buffer.from(cmd), session ? end : undefined);
+    const body = singleEntryBody(type, key(1), Buffer.from(cmd), session ? end : undefined);
     body.bytes[9] = flags;
     return sealBlock(body, at).bytes;
   };

@@ -227,7 +227,7 @@ export class BlockBuilder {
 }
 
 /** A body with one entry. */
-export function singleBody(type: EntryType, key: RequestKey, cmd: Uint8Array, session?: EntrySession): BlockBody {
+export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Array, session?: EntrySession): BlockBody {
   const builder = new BlockBuilder();
   builder.add(type, key, cmd, session);
   return builder.finish();

@@ -247,7 +247,7 @@ export type Message =
  * sender uses now. If so, the replica's earlier votes and acknowledgements are lost. At each start, a replica sends
  * this query to all other members until they answer.
  */
-export interface RecallMessage extends Header<typeof HostMessageType.IdentityQuery> {
+export interface IdentityQueryMessage extends Header<typeof HostMessageType.IdentityQuery> {
   /** Identifies this start of the replica, so that answers to an earlier start are ignored. Below 2^48. */
   readonly nonce: number;
 }
@@ -255,7 +255,7 @@ export interface RecallMessage extends Header<typeof HostMessageType.IdentityQue
  * The possible answers to an IdentityQuery. An answer is encoded as its position in this list, so new answers must be
  * added at the end.
  */
-export const RECALL_VERDICTS = [
+export const IDENTITY_VERDICTS = [
   /**
    * The responder has not seen the replica with another data directory, and has itself neither voted nor acknowledged
    * anything.
@@ -270,14 +270,14 @@ export const RECALL_VERDICTS = [
   /** The replica was removed from the shard. */
   "removed",
 ] as const;
-export type RecallVerdict = (typeof RECALL_VERDICTS)[number];
-export interface RecallRespMessage extends Header<typeof HostMessageType.RecallResp> {
+export type IdentityVerdict = (typeof IDENTITY_VERDICTS)[number];
+export interface IdentityRespMessage extends Header<typeof HostMessageType.RecallResp> {
   /**
    * The nonce of the IdentityQuery. It is 0 if there was no query, and the responder has instead refused a message
    * because it has seen its sender with another data directory.
    */
   readonly nonce: number;
-  readonly verdict: RecallVerdict;
+  readonly verdict: IdentityVerdict;
 }
 
 /**
@@ -293,7 +293,7 @@ export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyRes
   readonly mayLead: boolean;
 }
 
-export type HostMessage = RecallMessage | RecallRespMessage | ApplyQueryMessage | ApplyRespMessage;
+export type HostMessage = IdentityQueryMessage | IdentityRespMessage | ApplyQueryMessage | ApplyRespMessage;
 /**
  * All messages that hosts send about replicas on the connection for Raft messages, as opposed to snapshot transfers.
  */

@@ -10,7 +10,7 @@ import type { ReplicaId, ShardId, Term } from "../types/ids.js";
 export const PULSE_GROUPS = 16;
 
 /** A quiescent shard, as known to the leader's host and to the host of one member. */
-export interface RestRow {
+export interface QuiescentShardRow {
   readonly shardId: ShardId;
   readonly term: Term;
   readonly leaderId: ReplicaId;
@@ -40,11 +40,11 @@ export type HostPulse =
       readonly kind: "held";
       readonly sequence: number;
       readonly groups: number;
-      readonly rows: readonly RestRow[];
+      readonly rows: readonly QuiescentShardRow[];
     }
   /**
    * The answer to `held`: those of its rows whose shard the sender does not lead as a quiescent shard. If `rows` is
    * empty, the message answers a digest instead. It then means that the sender is alive, but sends no digests to the
    * receiver, because it knows of no quiescent shard that the two hosts share.
    */
-  | { readonly kind: "stale"; readonly rows: readonly RestRow[] };
+  | { readonly kind: "stale"; readonly rows: readonly QuiescentShardRow[] };

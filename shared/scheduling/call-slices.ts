@@ -43,8 +43,8 @@ const ACCEPT_BUDGETS = 4;
  */
 const RANK_STEP_MAX_MS = 200;
 
-/** A job queue whose time slices `CallSlices` schedules. Only `CallSlices` changes `spentMs` and `rank`. */
-export interface SlicedQueue {
+/** A job queue whose time slices `CallScheduler` schedules. Only `CallScheduler` changes `spentMs` and `rank`. */
+export interface ScheduledQueue {
   readonly shardId: ShardId;
   /** Time that the queue has used in the current event loop iteration. */
   spentMs: number;
@@ -53,13 +53,13 @@ export interface SlicedQueue {
   resume(): void;
 }
 
-export class CallSlices {
+export class CallScheduler {
   readonly now: () => TimeMs;
   readonly meter: OverloadMeter;
   readonly #timers: Env["timers"];
   readonly #silenceMaxMs: () => number;
-  readonly #waiting = new Set<SlicedQueue>();
-  #charged: SlicedQueue[] = [];
+  readonly #waiting = new Set<ScheduledQueue>();
+  #charged: ScheduledQueue[] = [];
   /**
    * Time that all queues have used since the budgets were last reset. They are reset only after a budget has run out,
    * which saves a timer in every event loop iteration that stays within the budgets.
@@ -85,7 +85,7 @@ export class CallSlices {
     this.#silenceMaxMs = silenceMaxMs;
   }
 
-  hasTime(queue: SlicedQueue): boolean {
+  hasTime(queue: ScheduledQueue): boolean {
     return !this.#isInSlice && queue.spentMs < this.#queueMs && this.#spentMs < this.#hostMs;
   }
 
@@ -114,7 +114,7 @@ export class CallSlices {
     return startMs + this.#queueMs;
   }
 
-  end(queue: SlicedQueue, startMs: TimeMs): void {
+  end(queue: ScheduledQueue, startMs: TimeMs): void {
     this.#isInSlice = false;
     this.charge(queue, this.now() - startMs);
   }
@@ -123,7 +123,7 @@ export class CallSlices {
    * Deducts the time that application code has run from the budgets of the queue and the host. Does nothing during a
    * time slice, because `end` charges the whole slice.
    */
-  charge(queue: SlicedQueue, tookMs: number): void {
+  charge(queue: ScheduledQueue, tookMs: number): void {
     if (this.#isInSlice || tookMs <= 0) return;
     if (queue.spentMs === 0) this.#charged.push(queue);
     queue.spentMs += tookMs;
@@ -143,7 +143,7 @@ export class CallSlices {
   }
 
   /** Schedules one call of `queue.resume()` for a later event loop iteration. */
-  wait(queue: SlicedQueue): void {
+  wait(queue: ScheduledQueue): void {
     this.#waiting.add(queue);
     this.#schedule();
   }

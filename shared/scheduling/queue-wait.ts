@@ -54,7 +54,7 @@ interface Sample {
   readonly longestWaitMs: number;
 }
 
-export class QueueWait {
+export class QueueLoadShedder {
   readonly #meter: OverloadMeter;
   readonly #shardId: ShardId;
   #samples: readonly Sample[] = [];

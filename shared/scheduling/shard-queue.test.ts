@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
-import { CallSlices } from "./call-slices.js";
+import { CallScheduler } from "./call-slices.js";
 import { type MemoryGate, ShardQueue } from "./shard-queue.js";
 
 function host() {
@@ -14,7 +14,7 @@ function host() {
     return { cancel() {} };
   };
   const unused = () => assert.fail("slices need no other timer");
-  const slices = new CallSlices({ now: () => nowMs, timers: { soon, after: unused, every: unused } }, () => 350);
+  const slices = new CallScheduler({ now: () => nowMs, timers: { soon, after: unused, every: unused } }, () => 350);
   const work = (forMs: number) => (): number => (nowMs += forMs);
   /** Runs one round of the event loop, and returns its duration. */
   const round = (): number => {

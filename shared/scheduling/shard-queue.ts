@@ -11,8 +11,8 @@ import { AsyncResource } from "node:async_hooks";
 import { OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import type { ShardId, TimeMs } from "../types/ids.js";
-import type { CallSlices, SlicedQueue } from "./call-slices.js";
-import { QueueWait } from "./queue-wait.js";
+import type { CallScheduler, ScheduledQueue } from "./call-slices.js";
+import { QueueLoadShedder } from "./queue-wait.js";
 
 /** Interval at which the jobs behind the first one are checked for their deadline and signal. */
 const SWEEP_MS = 50;
@@ -50,20 +50,20 @@ interface Entry {
   next: Entry | undefined;
 }
 
-export class ShardQueue implements SlicedQueue {
+export class ShardQueue implements ScheduledQueue {
   readonly shardId: ShardId;
   spentMs = 0;
   rank = 0;
-  readonly #slices: CallSlices;
+  readonly #slices: CallScheduler;
   /** Measures waiting times and decides on rejections. Created when the first job has to wait. */
-  #wait: QueueWait | undefined;
+  #wait: QueueLoadShedder | undefined;
   #first: Entry | undefined;
   #last: Entry | undefined;
   #calls = 0;
   #isPaused = false;
   #sweptMs: TimeMs = 0;
 
-  constructor(slices: CallSlices, shardId: ShardId) {
+  constructor(slices: CallScheduler, shardId: ShardId) {
     this.#slices = slices;
     this.shardId = shardId;
   }
@@ -161,7 +161,7 @@ export class ShardQueue implements SlicedQueue {
   #append(job: Job, sinceMs: TimeMs): void {
     const entry = { job, sinceMs, context: new AsyncResource("DrumlineCall"), calls: job.left, next: undefined };
     this.#calls += entry.calls;
-    this.#wait ??= new QueueWait(this.#slices.meter, this.shardId);
+    this.#wait ??= new QueueLoadShedder(this.#slices.meter, this.shardId);
     if (this.#first !== undefined && this.#last !== undefined) this.#last.next = entry;
     else {
       this.#first = entry;

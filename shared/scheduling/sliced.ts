@@ -1,6 +1,6 @@
 /**
- * Helpers for long computations that run in small steps. The `Slicer` (slicer.ts) shares the event loop between these
- * computations and the calls of clients.
+ * Helpers for long computations that run in small steps. The `TimeSlicer` (slicer.ts) shares the event loop between
+ * these computations and the calls of clients.
  */
 // biome-ignore-all lint/style/noRestrictedGlobals: this file only declares the types of asynchronous steps
 
@@ -8,7 +8,7 @@
  * A long computation, written as a generator that yields after each step. A step should take a millisecond at most.
  * Other events may happen at any `yield`.
  */
-export type Sliced<T> = Generator<void, T, undefined>;
+export type SteppedComputation<T> = Generator<void, T, undefined>;
 
 /**
  * An asynchronous computation awaits this before each step. Returns a promise that resolves when the step may run, or
@@ -27,18 +27,18 @@ export interface HashedInSteps {
 }
 
 /** Runs all steps of a computation synchronously, and returns its result. */
-export function atOnce<T>(work: Sliced<T>): T {
+export function runAllSteps<T>(work: SteppedComputation<T>): T {
   for (;;) {
     const step = work.next();
     if (step.done === true) return step.value;
   }
 }
 
-/** `filterSliced` tests this many items between two yields, because a yield costs as much as several map lookups. */
+/** `filterInSteps` tests this many items between two yields, because a yield costs as much as several map lookups. */
 const TESTS_PER_STEP = 64;
 
 /** Like `Array.filter`, but yields to the event loop between batches of items. `test` must be cheap. */
-export function* filterSliced<T>(items: Iterable<T>, test: (item: T) => boolean): Sliced<T[]> {
+export function* filterInSteps<T>(items: Iterable<T>, test: (item: T) => boolean): SteppedComputation<T[]> {
   const passed: T[] = [];
   let count = 0;
   for (const item of items) {

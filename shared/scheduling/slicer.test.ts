@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
 import { noMetrics } from "../env/env.js";
-import type { Sliced } from "./sliced.js";
-import { type Priority, Slicer } from "./slicer.js";
+import type { SteppedComputation } from "./sliced.js";
+import { type Priority, TimeSlicer } from "./slicer.js";
 
 const STEP_MS = 0.25;
 /** As with the default election timeout. */
@@ -17,7 +17,7 @@ class Loop {
   longestStopMs = 0;
   seconds = 0;
   callsMs: number;
-  readonly slicer: Slicer;
+  readonly slicer: TimeSlicer;
   readonly #soon = new Set<{ call: () => void }>();
   readonly #timers = new Set<{ dueMs: number; call: () => void }>();
 
@@ -37,7 +37,10 @@ class Loop {
       this.seconds += value;
     };
     const metrics = { ...noMetrics, counter: () => ({ add }) };
-    this.slicer = new Slicer({ now: () => this.nowMs, timers: { after, soon, every: after }, metrics }, SILENCE_MAX_MS);
+    this.slicer = new TimeSlicer(
+      { now: () => this.nowMs, timers: { after, soon, every: after }, metrics },
+      SILENCE_MAX_MS,
+    );
   }
 
   /** Resolves to the time at which the work has ended. */
@@ -58,7 +61,7 @@ class Loop {
     return usedMs.map((ms) => ms / (this.nowMs - beganMs));
   }
 
-  *#steps(endMs: number, stepMs: number): Sliced<number> {
+  *#steps(endMs: number, stepMs: number): SteppedComputation<number> {
     let usedMs = 0;
     for (; this.nowMs < endMs; usedMs += stepMs) {
       this.nowMs += stepMs;
@@ -150,7 +153,7 @@ test("a host that was busy long ago has short slices", async () => {
 test("while the clock stands still, as in a simulation, other events still happen between the steps", async () => {
   const loop = new Loop(0);
   const order: string[] = [];
-  function* steps(name: string): Sliced<number> {
+  function* steps(name: string): SteppedComputation<number> {
     for (let step = 0; step < 30; step++) yield void order.push(name);
     return 0;
   }
@@ -160,7 +163,7 @@ test("while the clock stands still, as in a simulation, other events still happe
 
 test("a computation that throws rejects, and the others go on", async () => {
   const loop = new Loop(2);
-  function* failing(): Sliced<number> {
+  function* failing(): SteppedComputation<number> {
     yield;
     throw new Error("wrong");
   }

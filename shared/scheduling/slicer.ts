@@ -19,8 +19,8 @@
 
 import { defined } from "../assert.js";
 import type { Counter, Env, TimerHandle } from "../env/env.js";
-import { CallSlices } from "./call-slices.js";
-import type { Sliced } from "./sliced.js";
+import { CallScheduler } from "./call-slices.js";
+import type { SteppedComputation } from "./sliced.js";
 
 /**
  * The priority of a long computation. It is `urgent` if callers wait for it, or a shard lacks a replica until it ends.
@@ -55,8 +55,8 @@ const JOBS_MAX = 32;
  */
 const SIMULATED_STEPS = 6;
 
-export class Slicer {
-  readonly calls: CallSlices;
+export class TimeSlicer {
+  readonly calls: CallScheduler;
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #seconds: Counter;
   readonly #waiting: Record<Priority, (() => void)[]> = { urgent: [], background: [] };
@@ -75,7 +75,7 @@ export class Slicer {
   constructor(env: Pick<Env, "now" | "timers" | "metrics">, silenceMaxMs: number) {
     this.#env = env;
     this.#silenceMaxMs = silenceMaxMs;
-    this.calls = new CallSlices(env, () => this.#silenceMaxMs);
+    this.calls = new CallScheduler(env, () => this.#silenceMaxMs);
     this.#seconds = env.metrics.counter(
       "drumline_background_seconds_total",
       "Event loop time spent on snapshots, splits, backups, exports, hashes, index builds and planning",
@@ -107,7 +107,7 @@ export class Slicer {
   }
 
   /** Runs a computation to its end. Its first step runs immediately, so that it sees the state that its caller sees. */
-  async run<T>(work: Sliced<T>, priority: Priority): Promise<T> {
+  async run<T>(work: SteppedComputation<T>, priority: Priority): Promise<T> {
     for (;;) {
       const step = work.next();
       if (step.done === true) return step.value;

@@ -3,7 +3,7 @@
  * info.
  */
 import type { Logger } from "../env/env.js";
-import { LineBudget } from "../env/line-budget.js";
+import { LogRateLimiter } from "../env/line-budget.js";
 
 /** A call is slow if it runs this long. */
 export const SLOW_RUN_MS = 200;
@@ -28,7 +28,7 @@ export function isSlow(runMs: number, totalMs: number): boolean {
 
 export class SlowCalls {
   readonly #logger: Logger;
-  readonly #budget = new LineBudget(PERIOD_MS);
+  readonly #budget = new LogRateLimiter(PERIOD_MS);
 
   constructor(logger: Logger) {
     this.#logger = logger;

@@ -9,7 +9,7 @@ const NAMES: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t"
  * Replaces line endings, control characters and invisible characters (some of which reverse the writing direction) by
  * escape sequences.
  */
-export function escaped(text: string): string {
+export function escapeControlChars(text: string): string {
   return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) => {
     const digits = (character.codePointAt(0) ?? 0).toString(16).padStart(4, "0");
     return NAMES[character] ?? `\\u${digits}`;

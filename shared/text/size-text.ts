@@ -1,5 +1,5 @@
 /** Formats sizes and the progress of snapshot transfers for display. */
-import type { CopyProgress } from "../types/control.js";
+import type { SnapshotTransferProgress } from "../types/control.js";
 import { spanText } from "./duration.js";
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
@@ -16,7 +16,7 @@ export function bytesText(bytes: number): string {
 }
 
 /** The remaining time of a snapshot transfer, estimated from its speed so far; 0 if unknown. */
-export function copyLeftMs({ sentBytes, totalBytes, bytesPerSecond }: CopyProgress): number {
+export function transferTimeLeftMs({ sentBytes, totalBytes, bytesPerSecond }: SnapshotTransferProgress): number {
   const leftBytes = totalBytes - sentBytes;
   return leftBytes <= 0 || bytesPerSecond === 0 ? 0 : Math.ceil(leftBytes / bytesPerSecond) * 1_000;
 }
@@ -25,7 +25,7 @@ export function copyLeftMs({ sentBytes, totalBytes, bytesPerSecond }: CopyProgre
  * Formats the progress of a snapshot transfer, for example "12 MB of 400 MB, about 2 min left". Pass 0 for a total size
  * or remaining time that is unknown.
  */
-export function copyText(sentBytes: number, totalBytes: number, leftMs: number): string {
+export function transferProgressText(sentBytes: number, totalBytes: number, leftMs: number): string {
   const total = totalBytes === 0 ? "" : ` of ${bytesText(totalBytes)}`;
   return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${spanText(leftMs, Math.ceil)} left`}`;
 }

@@ -8,7 +8,7 @@
 import { isError } from "../kinds.js";
 
 /** Maximum number of errors in one description, counting the thrown error, its causes and AggregateError members. */
-export const LINKS_MAX = 8;
+export const DESCRIBED_ERRORS_MAX = 8;
 /** Maximum number of members that are shown of one AggregateError, so that its cause also fits. */
 const MEMBERS_MAX = 3;
 /** Maximum number of causes that are visited in search of the root cause. */
@@ -29,7 +29,7 @@ interface Link {
 }
 
 /** Truncates a string to `charsMax` characters, and marks the truncation with "…". */
-export function cut(text: string, charsMax: number): string {
+export function truncateText(text: string, charsMax: number): string {
   return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 
@@ -49,7 +49,10 @@ export function describeThrown(thrown: unknown, charsMax: number): string {
     if (length > share) break;
     room -= length;
   }
-  return cut(links.map(({ before, message, after }) => before + cut(message, share) + after).join(""), charsMax);
+  return truncateText(
+    links.map(({ before, message, after }) => before + truncateText(message, share) + after).join(""),
+    charsMax,
+  );
 }
 
 /** The stack trace as the engine wrote it; empty if there is none. */
@@ -70,24 +73,24 @@ export function logFieldsOf(thrown: unknown): { readonly err: Error; readonly te
 function loggableError(thrown: unknown, seen = new Set<unknown>()): Error {
   seen.add(thrown);
   const message = isErrorSafely(thrown) ? read(thrown, "message") : undefined;
-  const copy = new Error(cut(typeof message === "string" ? message : messageOf(thrown), LOGGED.textChars));
+  const copy = new Error(truncateText(typeof message === "string" ? message : messageOf(thrown), LOGGED.textChars));
   const name = read(thrown, "name");
   const hide = (key: string, value: unknown): unknown =>
     Object.defineProperty(copy, key, { value, writable: true, configurable: true, enumerable: false });
   if (typeof name === "string") {
     // Loggers take the type of an error from its constructor.
     hide("constructor", Object.defineProperty(class extends Error {}, "name", { value: classOf(thrown) ?? name }));
-    hide("name", cut(name, CODE_CHARS_MAX));
+    hide("name", truncateText(name, CODE_CHARS_MAX));
   }
-  hide("stack", cut(stackOf(thrown), LOGGED.stackChars));
+  hide("stack", truncateText(stackOf(thrown), LOGGED.stackChars));
   const properties = isErrorSafely(thrown) ? keysOf(thrown).slice(0, LOGGED.properties) : [];
   for (const [key, value] of [...properties.map((key) => [key, read(thrown, key)] as const), ...codesOf(thrown)]) {
     if (key in copy) continue;
-    if (typeof value === "string") Reflect.set(copy, key, cut(value, LOGGED.propertyChars));
+    if (typeof value === "string") Reflect.set(copy, key, truncateText(value, LOGGED.propertyChars));
     else if (typeof value === "number" || typeof value === "boolean") Reflect.set(copy, key, value);
   }
   const copyOf = (inner: unknown): Error[] =>
-    inner === undefined || seen.has(inner) || seen.size >= LINKS_MAX ? [] : [loggableError(inner, seen)];
+    inner === undefined || seen.has(inner) || seen.size >= DESCRIBED_ERRORS_MAX ? [] : [loggableError(inner, seen)];
   const [cause] = copyOf(causeOf(thrown));
   if (cause !== undefined) hide("cause", cause);
   const errors = membersOf(thrown).first.flatMap(copyOf);
@@ -98,17 +101,18 @@ function loggableError(thrown: unknown, seen = new Set<unknown>()): Error {
 function addLinks(links: Link[], thrown: unknown, before: string, seen: Set<unknown>): void {
   if (isObject(thrown)) seen.add(thrown);
   const { first, count } = membersOf(thrown);
-  const facts = codesOf(thrown).map(([name, value]) => `${name} ${cut(String(value), CODE_CHARS_MAX)}`);
+  const facts = codesOf(thrown).map(([name, value]) => `${name} ${truncateText(String(value), CODE_CHARS_MAX)}`);
   if (count > first.length) facts.push(`${count} errors`);
   links.push({ before, message: messageOf(thrown), after: facts.length === 0 ? "" : ` (${facts.join(", ")})` });
   for (const [at, member] of first.entries()) {
-    if (links.length < LINKS_MAX - 1 && !seen.has(member)) addLinks(links, member, `; error ${at + 1}: `, seen);
+    if (links.length < DESCRIBED_ERRORS_MAX - 1 && !seen.has(member))
+      addLinks(links, member, `; error ${at + 1}: `, seen);
   }
   let cause = causeOf(thrown);
-  if (cause === undefined || seen.has(cause) || links.length >= LINKS_MAX) return;
+  if (cause === undefined || seen.has(cause) || links.length >= DESCRIBED_ERRORS_MAX) return;
   let skipped = 0;
   // The description has space for only one more error, so skip ahead to the root cause.
-  while (links.length === LINKS_MAX - 1 && skipped < DEPTH_MAX) {
+  while (links.length === DESCRIBED_ERRORS_MAX - 1 && skipped < DEPTH_MAX) {
     const next = causeOf(cause);
     if (next === undefined || seen.add(cause).has(next)) break;
     cause = next;
@@ -169,7 +173,7 @@ function membersOf(thrown: unknown): { readonly first: readonly unknown[]; reado
 
 function classOf(thrown: unknown): string | undefined {
   const name = read(read(thrown, "constructor"), "name");
-  return typeof name === "string" && name !== "" ? cut(name, CODE_CHARS_MAX) : undefined;
+  return typeof name === "string" && name !== "" ? truncateText(name, CODE_CHARS_MAX) : undefined;
 }
 
 function keysOf(thrown: unknown): string[] {

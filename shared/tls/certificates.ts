@@ -2,8 +2,14 @@
  * Loads the certificate of this process, and reloads it when its files change. New connections use the renewed
  * certificate. A warning is logged before the certificate expires.
  */
-import { type CertificateUse, type ClientCertificateFiles, doubtsOf, type Material, materialOf } from "./material.js";
-import { type WatchEnv, Watched } from "./watched.js";
+import {
+  type CertificateUse,
+  type ClientCertificateFiles,
+  certificateWarnings,
+  loadTlsMaterial,
+  type TlsMaterial,
+} from "./material.js";
+import { type WatchEnv, WatchedFiles } from "./watched.js";
 
 const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;
@@ -13,7 +19,7 @@ const WARN_DAYS = 7;
 /** Permission bits for users that are neither the owner nor in the group. */
 const OTHERS = 0o007;
 
-export type Certificates = Watched<keyof ClientCertificateFiles, Material>;
+export type Certificates = WatchedFiles<keyof ClientCertificateFiles, TlsMaterial>;
 
 /**
  * Reads the files immediately. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. `name` is the
@@ -27,7 +33,7 @@ export function openCertificates(
 ): Certificates {
   const { caFile, certFile, keyFile } = files;
   let warned = { atMs: 0, hasEnded: false };
-  const onPoll = ({ expiresAtMs }: Material): void => {
+  const onPoll = ({ expiresAtMs }: TlsMaterial): void => {
     const nowMs = env.wallClockMs();
     const leftMs = expiresAtMs - nowMs;
     const hasEnded = leftMs <= 0;
@@ -38,18 +44,19 @@ export function openCertificates(
       env.logger.warn({ certFile, hoursLeft: Math.floor(leftMs / HOUR_MS) }, "the certificate expires soon");
     else env.logger.error({ certFile }, "the certificate has expired: peers refuse new connections");
   };
-  return new Watched({
+  return new WatchedFiles({
     kind: "certificates",
     paths: { caFile, certFile, keyFile },
     env,
     deleted: "refused",
     make: (contents) => {
-      const material = materialOf(contents, { files, use, wallClockMs: env.wallClockMs() });
+      const material = loadTlsMaterial(contents, { files, use, wallClockMs: env.wallClockMs() });
       const mode = contents.keyFile?.mode ?? 0;
       if ((mode & OTHERS) !== 0) {
         env.logger.warn({ keyFile, mode: mode.toString(8) }, "others can read the private key: give its file mode 600");
       }
-      for (const doubt of use === "host" ? doubtsOf(material, name) : []) env.logger.warn({ certFile, caFile }, doubt);
+      for (const doubt of use === "host" ? certificateWarnings(material, name) : [])
+        env.logger.warn({ certFile, caFile }, doubt);
       return material;
     },
     onPoll,

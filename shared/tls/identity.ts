@@ -22,7 +22,7 @@ export interface Caller {
 }
 
 /** Object identifiers of serverAuth and clientAuth. */
-export const HOST_PURPOSES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
+export const HOST_KEY_USAGES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
 
 /** Prefix of organizational units that name a role, as in drumline-read. */
 const UNIT_PREFIX = "drumline-";
@@ -35,7 +35,7 @@ export function isRole(text: string): text is Role {
 }
 
 /** True if `role` includes the permissions of the role `needed`. */
-export function covers(role: Role, needed: Role): boolean {
+export function roleIncludes(role: Role, needed: Role): boolean {
   if (needed === "web") return role === "web" || role === "admin";
   return ROLES.indexOf(role === "web" ? "data" : role) >= ROLES.indexOf(needed);
 }
@@ -44,7 +44,7 @@ type Shown = Pick<PeerCertificate, "subject" | "ext_key_usage">;
 
 /** True for the certificate of a host or master. The certificate chain must already be verified. */
 export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_key_usage">): boolean {
-  return HOST_PURPOSES.every((purpose) => purposes?.includes(purpose) === true);
+  return HOST_KEY_USAGES.every((purpose) => purposes?.includes(purpose) === true);
 }
 
 /**

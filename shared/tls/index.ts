@@ -2,16 +2,16 @@
 export { type Certificates, openCertificates } from "./certificates.js";
 export { hasExpired } from "./connection-expiry.js";
 export { ExpiryWatch } from "./expiry.js";
-export { type Caller, callerOf, covers, isHostCertificate, isRole, ROLES, type Role } from "./identity.js";
+export { type Caller, callerOf, isHostCertificate, isRole, ROLES, type Role, roleIncludes } from "./identity.js";
 export {
   type CertificateFiles,
   type ClientCertificateFiles,
+  hasRemovedCa,
   intermediatesOf,
   isTrusted,
-  type Material,
   type MutualTls,
-  trustsLess,
+  type TlsMaterial,
 } from "./material.js";
 export { MessageKeys, type Signature } from "./message-keys.js";
 export { TlsPeers } from "./peers.js";
-export { callerWith, openTokens, type Tokens } from "./tokens.js";
+export { callerForToken, openTokens, type Tokens } from "./tokens.js";

@@ -6,8 +6,8 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { checkServerIdentity, createSecureContext, type DetailedPeerCertificate, type SecureContext } from "node:tls";
 import { errorText, OpError } from "../errors.js";
-import { HOST_PURPOSES } from "./identity.js";
-import { bad, type Contents } from "./watched.js";
+import { HOST_KEY_USAGES } from "./identity.js";
+import { throwInvalidFile, type WatchedFileContents } from "./watched.js";
 
 /** PEM files of a host or master. */
 export interface CertificateFiles {
@@ -30,7 +30,7 @@ export interface MutualTls extends CertificateFiles {
 /** PEM files of a client. It needs no certificate if it uses a token. */
 export type ClientCertificateFiles = Pick<CertificateFiles, "caFile"> & Partial<CertificateFiles>;
 
-type Pem = Contents<keyof ClientCertificateFiles>;
+type Pem = WatchedFileContents<keyof ClientCertificateFiles>;
 
 /** File contents in the form that node:tls expects. */
 export interface PemOptions {
@@ -41,7 +41,7 @@ export interface PemOptions {
 }
 
 /** The validated contents of the certificate files, ready to be used for connections. */
-export interface Material {
+export interface TlsMaterial {
   readonly pem: PemOptions;
   readonly context: SecureContext;
   /** Expiry of the certificate, in milliseconds since 1970; infinite without a certificate. */
@@ -67,10 +67,10 @@ const TLS_MIN = "TLSv1.2" as const;
 const CHAIN_MAX = 10;
 
 /** Validates the contents of the certificate files, and prepares them for TLS. Throws DL_ERR_INVALID_CONFIG. */
-export function materialOf(contents: Pem, options: CheckOptions): Material {
+export function loadTlsMaterial(contents: Pem, options: CheckOptions): TlsMaterial {
   const [ca, cert, key] = [contents.caFile?.bytes, contents.certFile?.bytes, contents.keyFile?.bytes];
   const { caFile, certFile = "" } = options.files;
-  if (ca === undefined) return bad("caFile", caFile, "is not there", "PEM certificates");
+  if (ca === undefined) return throwInvalidFile("caFile", caFile, "is not there", "PEM certificates");
   const authorities = certificatesOf("caFile", caFile, ca);
   if ((cert === undefined) !== (key === undefined)) {
     throw new OpError("DL_ERR_INVALID_CONFIG", "certFile and keyFile must be used together: give both or none");
@@ -87,7 +87,12 @@ export function materialOf(contents: Pem, options: CheckOptions): Material {
     const caExpiresAtMs = own === undefined ? Number.POSITIVE_INFINITY : issuersExpiry(own.chain, authorities);
     return { pem, context: createSecureContext(pem), expiresAtMs, caExpiresAtMs };
   } catch (error) {
-    return bad("certFile", certFile, `cannot be used (${errorText(error)})`, "a certificate and a key for TLS");
+    return throwInvalidFile(
+      "certFile",
+      certFile,
+      `cannot be used (${errorText(error)})`,
+      "a certificate and a key for TLS",
+    );
   }
 }
 
@@ -111,8 +116,8 @@ function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly 
 }
 
 /** True if `after` no longer trusts some CA that `before` trusted. */
-export function trustsLess(after: Pick<Material, "pem">, before: Pick<Material, "pem">): boolean {
-  const fingerprints = ({ pem }: Pick<Material, "pem">): readonly string[] =>
+export function hasRemovedCa(after: Pick<TlsMaterial, "pem">, before: Pick<TlsMaterial, "pem">): boolean {
+  const fingerprints = ({ pem }: Pick<TlsMaterial, "pem">): readonly string[] =>
     certificatesOf("caFile", "", pem.ca).map(({ fingerprint256 }) => fingerprint256);
   const kept = new Set(fingerprints(after));
   return fingerprints(before).some((fingerprint) => !kept.has(fingerprint));
@@ -140,7 +145,7 @@ export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certi
 export function isTrusted(
   { raw }: { readonly raw: Buffer },
   intermediates: readonly X509Certificate[],
-  { pem }: Pick<Material, "pem">,
+  { pem }: Pick<TlsMaterial, "pem">,
 ): boolean {
   const authorities = certificatesOf("caFile", "", pem.ca);
   // All paths count, because an intermediate CA may have certificates from both the old and the new root.
@@ -156,7 +161,7 @@ export function isTrusted(
  * Returns warnings about certificate files that are valid, but would make peers or this process refuse connections.
  * `name` is the name or address by which peers reach this process.
  */
-export function doubtsOf({ pem }: Pick<Material, "pem">, name: string | undefined): string[] {
+export function certificateWarnings({ pem }: Pick<TlsMaterial, "pem">, name: string | undefined): string[] {
   const authorities = certificatesOf("caFile", "", pem.ca);
   const [own, ...between] = pem.cert === undefined ? [] : certificatesOf("certFile", "", pem.cert);
   if (own === undefined) return [];
@@ -196,29 +201,29 @@ function checkOwn(
 ): X509Certificate {
   const { caFile, certFile = "", keyFile = "" } = files;
   const [own, ...between] = chain;
-  if (own === undefined) return bad("certFile", certFile, "holds no certificate", "a PEM certificate");
+  if (own === undefined) return throwInvalidFile("certFile", certFile, "holds no certificate", "a PEM certificate");
   const privateKey = keyOf(keyFile, key);
   if (!own.checkPrivateKey(privateKey)) {
     if (between.some((one) => one.checkPrivateKey(privateKey))) {
-      bad(
+      throwInvalidFile(
         "certFile",
         certFile,
         `begins with another certificate than that of ${keyFile}`,
         "that one first, then its CA",
       );
     }
-    bad("keyFile", keyFile, `does not belong to ${certFile}`, "the private key of that certificate");
+    throwInvalidFile("keyFile", keyFile, `does not belong to ${certFile}`, "the private key of that certificate");
   }
   checkDates(certFile, own, wallClockMs);
   if (!isSignedBy(own, between, authorities)) {
     // Node has no `issuer` for a self-signed certificate with an empty subject.
     const issuer = (own.issuer ?? "").replaceAll("\n", ", ");
-    bad("certFile", certFile, `is not signed by a CA of ${caFile}`, `the CA "${issuer}" there`);
+    throwInvalidFile("certFile", certFile, `is not signed by a CA of ${caFile}`, `the CA "${issuer}" there`);
   }
   const purposes: readonly string[] = own.keyUsage ?? [];
-  if (use === "host" && !HOST_PURPOSES.every((purpose) => purposes.includes(purpose))) {
+  if (use === "host" && !HOST_KEY_USAGES.every((purpose) => purposes.includes(purpose))) {
     const expected = "extendedKeyUsage serverAuth and clientAuth: they distinguish hosts and masters from clients";
-    bad("certFile", certFile, "is not a host's certificate", expected);
+    throwInvalidFile("certFile", certFile, "is not a host's certificate", expected);
   }
   return own;
 }
@@ -227,11 +232,11 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
 
 export function certificatesOf(name: string, path: string, pem: Buffer): X509Certificate[] {
   const texts = pem.toString("latin1").match(PEM_CERTIFICATE) ?? [];
-  if (texts.length === 0) bad(name, path, "holds no certificate", "PEM certificates");
+  if (texts.length === 0) throwInvalidFile(name, path, "holds no certificate", "PEM certificates");
   try {
     return texts.map((text) => new X509Certificate(text));
   } catch (error) {
-    return bad(name, path, `is damaged (${errorText(error)})`, "PEM certificates");
+    return throwInvalidFile(name, path, `is damaged (${errorText(error)})`, "PEM certificates");
   }
 }
 
@@ -244,14 +249,20 @@ function keyOf(path: string, pem: Buffer): KeyObject {
     return createPrivateKey(pem);
   } catch {
     // The parser's message might contain parts of the key, which must not appear in logs.
-    return bad("keyFile", path, "holds no private key that can be read", "a PEM key without a passphrase");
+    return throwInvalidFile("keyFile", path, "holds no private key that can be read", "a PEM key without a passphrase");
   }
 }
 
 function checkDates(path: string, { validFrom, validTo }: X509Certificate, wallClockMs: number): void {
-  if (wallClockMs > Date.parse(validTo)) bad("certFile", path, `expired on ${validTo}`, "a renewed certificate");
+  if (wallClockMs > Date.parse(validTo))
+    throwInvalidFile("certFile", path, `expired on ${validTo}`, "a renewed certificate");
   if (wallClockMs < Date.parse(validFrom)) {
-    bad("certFile", path, `is not valid before ${validFrom}`, "a certificate that is valid now, and a correct clock");
+    throwInvalidFile(
+      "certFile",
+      path,
+      `is not valid before ${validFrom}`,
+      "a certificate that is valid now, and a correct clock",
+    );
   }
 }
 

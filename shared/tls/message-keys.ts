@@ -6,8 +6,8 @@
 import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from "node:crypto";
 import { errorText } from "../errors.js";
 import type { Certificates } from "./certificates.js";
-import { HOST_PURPOSES } from "./identity.js";
-import { certificatesOf, chainOf, type Material } from "./material.js";
+import { HOST_KEY_USAGES } from "./identity.js";
+import { certificatesOf, chainOf, type TlsMaterial } from "./material.js";
 import type { WatchEnv } from "./watched.js";
 
 export interface Signature {
@@ -98,7 +98,7 @@ export class MessageKeys {
   }
 }
 
-function ownOf({ pem: { ca, cert = Buffer.of(), key = Buffer.of() } }: Material): Own {
+function ownOf({ pem: { ca, cert = Buffer.of(), key = Buffer.of() } }: TlsMaterial): Own {
   const certificates = certificatesOf("certFile", "", cert).map(({ raw }) => raw);
   return { key: createPrivateKey(key), certificates, authorities: certificatesOf("caFile", "", ca) };
 }
@@ -122,7 +122,7 @@ function checkChain(
   // Every issuer must be a CA. Otherwise a client could issue a host certificate with its own key.
   const mayIssue = (issuer: X509Certificate): boolean =>
     issuer.ca || (authorities.includes(issuer) && isVersion1(issuer));
-  if (!chain?.slice(1).every((issuer) => mayIssue(issuer) && isForHosts(issuer.keyUsage ?? HOST_PURPOSES))) {
+  if (!chain?.slice(1).every((issuer) => mayIssue(issuer) && isForHosts(issuer.keyUsage ?? HOST_KEY_USAGES))) {
     return `the certificate of ${name} is not issued by a CA of tlsCa`;
   }
   if (!isForHosts(own.keyUsage ?? [])) return `the certificate of ${name} is a client's, not a host's`;
@@ -158,7 +158,7 @@ function validFirst(certificates: readonly X509Certificate[], nowMs: number): X5
  * `X509Certificate.keyUsage`, which despite its name contains the extended key usage.
  */
 function isForHosts(purposes: readonly string[]): boolean {
-  return HOST_PURPOSES.every((purpose) => purposes.includes(purpose));
+  return HOST_KEY_USAGES.every((purpose) => purposes.includes(purpose));
 }
 
 /**

@@ -6,7 +6,7 @@ import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
 import type { Env, TimerHandle } from "../env/env.js";
 import type { Certificates } from "./certificates.js";
 import { hasExpired } from "./connection-expiry.js";
-import { intermediatesOf, isTrusted, type Material, trustsLess } from "./material.js";
+import { hasRemovedCa, intermediatesOf, isTrusted, type TlsMaterial } from "./material.js";
 
 /** How often expiry is checked. */
 const REVIEW_MS = 5_000;
@@ -21,7 +21,7 @@ export class TlsPeers {
   readonly #certificates = new Map<TLSSocket, DetailedPeerCertificate>();
   readonly #timer: TimerHandle;
   readonly #unfollow: () => void;
-  #material: Material;
+  #material: TlsMaterial;
 
   constructor(env: Env, own: Pick<Certificates, "current" | "follow">) {
     this.#material = own.current;
@@ -42,10 +42,10 @@ export class TlsPeers {
     this.#unfollow();
   }
 
-  #renew(material: Material): void {
+  #renew(material: TlsMaterial): void {
     const before = this.#material;
     this.#material = material;
-    if (!trustsLess(material, before)) return;
+    if (!hasRemovedCa(material, before)) return;
     this.#disconnect((certificate) => !isTrusted(certificate, intermediatesOf(certificate), material));
   }
 

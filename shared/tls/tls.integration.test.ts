@@ -9,7 +9,7 @@ import { connect, createServer } from "node:tls";
 import { TestCa } from "../../test/kit/certificates.js";
 import { type Logger, noMetrics, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
-import { callerOf, callerWith, openCertificates, openTokens } from "./index.js";
+import { callerForToken, callerOf, openCertificates, openTokens } from "./index.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
@@ -124,11 +124,11 @@ test("files that could not be used are retried: after a corrected mode, or when 
   assert.match(lines[0] ?? "", /has mode 644, expected 600/);
   chmodSync(tokenFile, 0o600);
   await tokens.look();
-  assert.equal(callerWith(revoked, tokens.current), undefined);
-  assert.equal(callerWith(fresh, tokens.current)?.name, "ann");
+  assert.equal(callerForToken(revoked, tokens.current), undefined);
+  assert.equal(callerForToken(fresh, tokens.current)?.name, "ann");
   rmSync(tokenFile);
   await tokens.look();
-  assert.equal(callerWith(fresh, tokens.current), undefined);
+  assert.equal(callerForToken(fresh, tokens.current), undefined);
   assert.match(lines.join("\n"), /the token file is missing/);
 
   const files = ca.issue("early");
@@ -245,19 +245,19 @@ test("tokens: only in a private file, never in an error; a removed one becomes i
   assert.throws(open, /tokenFile .*tokens has mode 644, expected 600/);
   chmodSync(file, 0o600);
   const tokens = open();
-  assert.deepEqual(callerWith(first, tokens.current), { name: "grafana", role: "read", isHost: false });
-  assert.equal(callerWith(second, tokens.current)?.role, "operate");
-  assert.equal(callerWith("", tokens.current), undefined);
+  assert.deepEqual(callerForToken(first, tokens.current), { name: "grafana", role: "read", isHost: false });
+  assert.equal(callerForToken(second, tokens.current)?.role, "operate");
+  assert.equal(callerForToken("", tokens.current), undefined);
   writeFileSync(file, `read grafana ${first}\n`);
   await tokens.look();
-  assert.equal(callerWith(second, tokens.current), undefined);
+  assert.equal(callerForToken(second, tokens.current), undefined);
   writeFileSync(file, Buffer.from(`\ufeffread grafana ${first}\r\nread ann ${second}\r\n`, "utf16le"));
   await tokens.look();
-  assert.equal(callerWith(second, tokens.current)?.name, "ann", "as some editors save it");
+  assert.equal(callerForToken(second, tokens.current)?.name, "ann", "as some editors save it");
   writeFileSync(file, `read grafana "${first}"\nread ann '${second}'\n`);
   await tokens.look();
-  for (const shown of [first, `"${first}"`]) assert.equal(callerWith(shown, tokens.current)?.name, "grafana");
-  assert.equal(callerWith(second, tokens.current)?.name, "ann");
+  for (const shown of [first, `"${first}"`]) assert.equal(callerForToken(shown, tokens.current)?.name, "grafana");
+  assert.equal(callerForToken(second, tokens.current)?.name, "ann");
   const secret = "hunter2hunter2";
   for (const [line, problem] of [
     [`${secret} ann read`, /line 1: no role at its beginning, expected read, data, operate, admin/],

@@ -11,7 +11,7 @@ import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";
 import { decodeText } from "../input/input-text.js";
 import { type Caller, isRole, ROLES } from "./identity.js";
-import { bad, type Contents, type WatchEnv, Watched } from "./watched.js";
+import { throwInvalidFile, type WatchEnv, type WatchedFileContents, WatchedFiles } from "./watched.js";
 
 /** Minimum length of a token, because shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 32;
@@ -20,28 +20,28 @@ const FORBIDDEN_MODE = 0o027;
 
 /** Callers by the hash of their token. */
 export type TokenTable = ReadonlyMap<string, Caller>;
-export type Tokens = Watched<"tokenFile", TokenTable>;
+export type Tokens = WatchedFiles<"tokenFile", TokenTable>;
 
 /** Reads the file immediately. Throws DL_ERR_INVALID_CONFIG, which names the line and what is expected. */
 export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
-  const make = ({ tokenFile: file }: Contents<"tokenFile">): TokenTable => {
+  const make = ({ tokenFile: file }: WatchedFileContents<"tokenFile">): TokenTable => {
     if (file === undefined) {
       env.logger.warn({ tokenFile }, "the token file is missing, so all tokens are refused until it is back");
       return new Map();
     }
     if ((file.mode & FORBIDDEN_MODE) !== 0) {
-      bad("tokenFile", tokenFile, `has mode ${file.mode.toString(8)}`, "600: it holds secrets");
+      throwInvalidFile("tokenFile", tokenFile, `has mode ${file.mode.toString(8)}`, "600: it holds secrets");
     }
     return tableOf(tokenFile, decodeText(file.bytes, `tokenFile ${tokenFile}`));
   };
-  return new Watched({ kind: "tokens", paths: { tokenFile }, env, make, deleted: "absent" });
+  return new WatchedFiles({ kind: "tokens", paths: { tokenFile }, env, make, deleted: "absent" });
 }
 
 /**
  * Returns the owner of the token; undefined if it is unknown. Looks the token up by hash, so timing reveals nothing
  * about it.
  */
-export function callerWith(token: string, table: TokenTable): Caller | undefined {
+export function callerForToken(token: string, table: TokenTable): Caller | undefined {
   return table.get(hashOf(token));
 }
 

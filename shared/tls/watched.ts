@@ -21,7 +21,7 @@ export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & 
 
 /** File paths by the name of their option; undefined if an option is not given. */
 export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
-export type Contents<Name extends string> = { readonly [K in Name]: FileState | undefined };
+export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileState | undefined };
 
 export interface FileState {
   readonly bytes: Buffer;
@@ -35,7 +35,7 @@ export interface WatchOptions<Name extends string, T> {
   readonly paths: Paths<Name>;
   readonly env: WatchEnv;
   /** Creates the value. Throws DL_ERR_INVALID_CONFIG for invalid contents. */
-  readonly make: (contents: Contents<Name>) => T;
+  readonly make: (contents: WatchedFileContents<Name>) => T;
   /**
    * What happens if a file is deleted while the process runs: "refused" keeps the value, "absent" passes undefined to
    * `make`.
@@ -45,13 +45,13 @@ export interface WatchOptions<Name extends string, T> {
   readonly onPoll?: (current: T) => void;
 }
 
-export class Watched<Name extends string, T> {
+export class WatchedFiles<Name extends string, T> {
   readonly #options: WatchOptions<Name, T>;
   readonly #names: readonly Name[];
   readonly #followers = new Set<(current: T) => void>();
   readonly #mayLog: (kind: string) => boolean;
   /** The contents from which the current value was created. */
-  #contents: Contents<Name>;
+  #contents: WatchedFileContents<Name>;
   #current: T;
   #refusal: string | undefined;
   #timer: TimerHandle | undefined;
@@ -62,7 +62,7 @@ export class Watched<Name extends string, T> {
     this.#mayLog = oncePerMinute(options.env.now);
     this.#names = Object.keys(options.paths) as Name[];
     const entries = this.#names.map((name) => [name, readNow(name, options.paths[name])]);
-    this.#contents = Object.fromEntries(entries) as Contents<Name>;
+    this.#contents = Object.fromEntries(entries) as WatchedFileContents<Name>;
     this.#current = options.make(this.#contents);
     this.#setRefusal(undefined);
   }
@@ -98,7 +98,7 @@ export class Watched<Name extends string, T> {
     const files = Object.values(paths).filter((path) => path !== undefined);
     try {
       const again = async (name: Name) => [name, await readAgain(paths[name], deleted)] as const;
-      const contents = Object.fromEntries(await Promise.all(this.#names.map(again))) as Contents<Name>;
+      const contents = Object.fromEntries(await Promise.all(this.#names.map(again))) as WatchedFileContents<Name>;
       const isUnchanged = this.#names.every((name) => isSame(contents[name], this.#contents[name]));
       if (!isUnchanged) this.#current = make(contents);
       this.#contents = contents;
@@ -134,7 +134,7 @@ function readNow(name: string, path: string | undefined): FileState | undefined 
   try {
     return { bytes: readFileSync(path), mode: statSync(path).mode & PERMISSIONS };
   } catch (error) {
-    return bad(name, path, `cannot be read (${errorText(error)})`, "a file that this process may read");
+    return throwInvalidFile(name, path, `cannot be read (${errorText(error)})`, "a file that this process may read");
   }
 }
 
@@ -149,6 +149,6 @@ async function readAgain(path: string | undefined, deleted: "refused" | "absent"
 }
 
 /** Throws DL_ERR_INVALID_CONFIG with the option, the file, the problem and what is expected. */
-export function bad(name: string, path: string, problem: string, expected: string): never {
+export function throwInvalidFile(name: string, path: string, problem: string, expected: string): never {
   throw new OpError("DL_ERR_INVALID_CONFIG", `${name} ${path} ${problem}, expected ${expected}`);
 }

@@ -5,7 +5,7 @@
 import { OpError } from "../errors.js";
 import type { HostId, TimeMs } from "./ids.js";
 
-export type Accepts = "all" | WriteRefusal["accepts"];
+export type AcceptedWrites = "all" | WriteRefusal["accepts"];
 export type RefusalCause = WriteRefusal["cause"];
 
 export const REFUSAL_CAUSES: readonly RefusalCause[] = ["log", "disk", "heap", "memory"];
@@ -26,20 +26,20 @@ export interface WriteRefusal {
 }
 
 /** The time limit of a call that wants to write. */
-export interface CallTime {
+export interface CallDeadline {
   readonly timeoutMs: number;
   readonly deadlineMs: TimeMs;
 }
 
 /** Tells which writes a shard accepts. The code that runs objects checks it before it calls application code. */
 export interface ShardCapacity {
-  accepts(): Accepts;
+  accepts(): AcceptedWrites;
   /** Returns the error for a write that is not accepted. A leader also looks for a voter with free capacity. */
   refuse(): OpError;
   /** False if too many bytes are in flight to accept a command with arguments of this size. */
   hasRoom(bytes: number): boolean;
   /** False while the log is so busy that a write of this size must wait before it is appended. */
-  fitsInLog(call: CallTime, bytes: number, nowMs: TimeMs): boolean;
+  fitsInLog(call: CallDeadline, bytes: number, nowMs: TimeMs): boolean;
   /** Makes `fitsInLog` count outcomes that are about to be proposed. A negative size takes them back. */
   reserveLog(bytes: number): void;
   /** Calls `resume` whenever capacity may have been freed, until it returns false. */
@@ -55,7 +55,7 @@ export function inFlightLimitError(): OpError {
 }
 
 /** A capacity that accepts every write, for objects that run without a host. */
-export const UNLIMITED: ShardCapacity = {
+export const UNLIMITED_CAPACITY: ShardCapacity = {
   accepts: () => "all",
   refuse: () => new OpError("DL_ERR_INTERNAL"),
   hasRoom: () => true,
@@ -81,7 +81,7 @@ export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
  * The optional methods with which a state machine supports accepting only deletions. Custom state machines have
  * neither.
  */
-export interface DeletingMachine {
+export interface DeletionAwareStateMachine {
   [ONLY_DELETES]?(command: Uint8Array): boolean;
   [HAS_FREE_PAGES]?(): boolean;
 }

@@ -176,7 +176,7 @@ export interface MemberProgress {
   /** Milliseconds since the leader last received a message from this member. */
   readonly silentMs: number;
   /** Set while the leader sends this member a snapshot. */
-  readonly copy?: CopyProgress;
+  readonly copy?: SnapshotTransferProgress;
   /**
    * How long the member has been missing committed entries. Set in reports to masters only if that time is unusually
    * long. Hosts before 0.7 do not report it.
@@ -185,7 +185,7 @@ export interface MemberProgress {
 }
 
 /** Progress of a snapshot that a leader sends to a member. */
-export interface CopyProgress {
+export interface SnapshotTransferProgress {
   readonly sentBytes: number;
   /** Estimated for an on-disk state machine; 0 if unknown. */
   readonly totalBytes: number;

@@ -4,7 +4,7 @@ import { LIMITS } from "../limits.js";
 /**
  * Returns the size of one part of the disk reserve: `shareBytes`, but at least 2 MiB and otherwise at most `bytesMax`.
  */
-export function reservePart(shareBytes: number, bytesMax: number): number {
+export function clampReserveBytes(shareBytes: number, bytesMax: number): number {
   return Math.max(2 * 1024 * 1024, Math.min(bytesMax, Math.floor(shareBytes)));
 }
 
@@ -12,8 +12,8 @@ export function reservePart(shareBytes: number, bytesMax: number): number {
  * Returns how many bytes a host keeps free on a disk of this size. The host considers the disk full when no more than
  * that is free, and the masters plan accordingly.
  */
-export function keptFreeBytes(sizeBytes: number): number {
-  return reservePart(sizeBytes / 16, LIMITS.diskReserveFreeBytesMax);
+export function reservedFreeBytes(sizeBytes: number): number {
+  return clampReserveBytes(sizeBytes / 16, LIMITS.diskReserveFreeBytesMax);
 }
 
 /**

@@ -56,12 +56,12 @@ export interface DecodedCache {
 }
 
 /** The memory that a state machine's data needs, excluding its cache. */
-export interface MachineMemory extends MemoryUse {
+export interface StateMachineMemory extends MemoryUse {
   readonly cache?: DecodedCache;
 }
 
 /** The space wasted per string or array of this size, if a V8 page is filled with such objects. */
-export function pageGapOf(bytes: number): number {
+export function wastedPageBytes(bytes: number): number {
   if (bytes <= GAPLESS_BYTES || bytes > PAGE.objectBytes) return 0;
   return Math.floor(PAGE.bytes / Math.floor(PAGE.bytes / bytes)) - bytes;
 }
@@ -72,8 +72,8 @@ export function pageGapOf(bytes: number): number {
 export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 
 /** The optional members through which a host learns a state machine's memory use. Custom state machines lack them. */
-export interface HeapUser {
-  [MEMORY_USE]?(): MachineMemory;
+export interface MemoryReportingStateMachine {
+  [MEMORY_USE]?(): StateMachineMemory;
   readonly [DISK_CACHE]?: DecodedCache;
 }
 
@@ -81,7 +81,7 @@ export interface HeapUser {
 export const DISK_CACHE = Symbol.for("drumline.diskCache");
 
 /** Returns the cache of an object shard's state machine, whether it keeps its objects in memory or on disk. */
-export function cacheOf(machine: HeapUser | undefined): DecodedCache | undefined {
+export function cacheOf(machine: MemoryReportingStateMachine | undefined): DecodedCache | undefined {
   return machine?.[DISK_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
 }
 

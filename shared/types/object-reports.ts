@@ -20,18 +20,18 @@ export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as con
 
 /**
  * Maximum number of rows of each kind that a host has in its reports and metrics. Further rows are summed up in one row
- * named `OTHER`.
+ * named `OTHER_ROW_NAME`.
  */
 export const OBJECT_ROWS_MAX = 500;
 /** The name of the row that sums up all rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
-export const OTHER = "(other)";
+export const OTHER_ROW_NAME = "(other)";
 export const REPORTED_KEYSPACES_MAX = 256;
 
 /**
  * While a shard's clock is ahead of the hosts' clocks, it advances at this fraction of real time, so that they catch
  * up.
  */
-export const AHEAD_RATE = 0.9;
+export const AHEAD_CLOCK_RATE = 0.9;
 
 /** The size budgets of a shard, each with a description of what counts against it. */
 export const SHARD_BUDGETS = {
@@ -126,7 +126,7 @@ export interface KeyspaceSummary {
 }
 
 /** Returns counts that are all zero. */
-export function noRuns(): RunCounts {
+export function emptyRunCounts(): RunCounts {
   return { outcomes: RUN_OUTCOMES.map(() => 0), durations: new Array<number>(DURATION_BOUNDS_MS.length + 1).fill(0) };
 }
 

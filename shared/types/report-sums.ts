@@ -71,7 +71,7 @@ export class ReportSums {
 }
 
 /** Returns a checksum of the list of replicas with data on a host, from 0 to 2^32 − 1. Their order does not matter. */
-export function logSumOf(logInfo: readonly LogInfo[]): number {
+export function storedReplicasChecksum(logInfo: readonly LogInfo[]): number {
   let sum = 0;
   for (const { shardId, replicaId } of logInfo) sum = (sum + (mix(mix(1, shardId), replicaId) >>> 0)) >>> 0;
   return sum;

@@ -25,7 +25,7 @@ export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
 /** The key of a method of the built-in on-disk state machines that verifies the checksums of all their records. */
 export const CHECK_DATA = Symbol.for("drumline.checkData");
 
-export interface SizedMachine {
+export interface SizedStateMachine {
   [ESTIMATE_BYTES]?(): number;
   [REPLAY_BYTES]?(): number;
 }
@@ -44,7 +44,7 @@ export function checkStorage(storage: unknown): ObjectStorage | undefined {
  * Returns the app name for the given storage, by adding or removing the suffix ":disk". If `storage` is undefined, the
  * name is unchanged. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function appWith(app: string, storage: unknown): string {
+export function appNameForStorage(app: string, storage: unknown): string {
   if (checkStorage(storage) === undefined) return app;
   if (storage === storageOf(app)) return app;
   return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
@@ -54,6 +54,6 @@ export function appWith(app: string, storage: unknown): string {
  * Holds the resources that all on-disk stores of one host share. The first store creates them, because the engine does
  * not depend on LMDB.
  */
-export interface SharedByStores {
+export interface SharedStoreResources {
   resources?: object;
 }

@@ -55,17 +55,17 @@ export class CallMemory {
    * Starts the accounting for a call on the connection `key`. Call `end` on the result when the client has received the
    * answer, or no longer waits for it.
    */
-  begin(key: object): CallBytes {
-    return new CallBytes(this, this.#connectionOf(key));
+  begin(key: object): CallMemoryAccount {
+    return new CallMemoryAccount(this, this.#connectionOf(key));
   }
 
-  /** Adds to the memory use of a connection and of the process. Only CallBytes may call this. */
+  /** Adds to the memory use of a connection and of the process. Only CallMemoryAccount may call this. */
   add(connection: Connection, bytes: number): void {
     connection.bytes += bytes;
     this.#bytes += bytes;
   }
 
-  /** Throws DL_ERR_SYSTEM_BUSY if the connection may not use `bytes` more. Only CallBytes may call this. */
+  /** Throws DL_ERR_SYSTEM_BUSY if the connection may not use `bytes` more. Only CallMemoryAccount may call this. */
   check(connection: Connection, bytes: number): void {
     const limit = Math.max(LIMITS.connectionCallBytesMin, this.#bytesMax - this.#bytes);
     const needed = connection.bytes + bytes;
@@ -76,8 +76,8 @@ export class CallMemory {
 
   /**
    * True if the connection's unread answers already exceed its share of the memory. The new answer of `bytes` counts
-   * only when all memory is used, because dropping a finished answer is worse than refusing a call. Only CallBytes may
-   * call this.
+   * only when all memory is used, because dropping a finished answer is worse than refusing a call. Only
+   * CallMemoryAccount may call this.
    */
   isFull(connection: Connection, bytes: number): boolean {
     const free = this.#bytesMax - this.#bytes;
@@ -85,15 +85,16 @@ export class CallMemory {
   }
 
   /**
-   * A promise that resolves when the next query may run, or undefined if it may run now. Only CallBytes may use this.
+   * A promise that resolves when the next query may run, or undefined if it may run now. Only CallMemoryAccount may use
+   * this.
    */
   get nextTurn(): Promise<void> | undefined {
     return this.#nextTurn;
   }
 
   /**
-   * Counts a query's answer against `TURN_BYTES`, and delays further queries once that is reached. Only CallBytes may
-   * call this.
+   * Counts a query's answer against `TURN_BYTES`, and delays further queries once that is reached. Only
+   * CallMemoryAccount may call this.
    */
   onLookup(bytes: number): void {
     this.#turnBytes += bytes;
@@ -118,7 +119,7 @@ export class CallMemory {
 }
 
 /** Memory use of one call. */
-export class CallBytes {
+export class CallMemoryAccount {
   readonly #memory: CallMemory;
   readonly #connection: Connection;
   #request = 0;
@@ -131,8 +132,8 @@ export class CallBytes {
   }
 
   /** Starts the accounting for another call on the same connection. It is used for the calls within one stream. */
-  sibling(): CallBytes {
-    return new CallBytes(this.#memory, this.#connection);
+  sibling(): CallMemoryAccount {
+    return new CallMemoryAccount(this.#memory, this.#connection);
   }
 
   get isEnded(): boolean {

@@ -21,7 +21,7 @@ export type AnswerSent = drumline.v1.Answer.$Properties;
 export const DEPLOYMENT_KEY = "drumline-deployment";
 
 /** Returns the payload size of a call: the bytes of its commands, its query or its arguments. */
-export function bytesOf({
+export function callPayloadBytes({
   propose,
   proposeBatch,
   read,
@@ -36,7 +36,7 @@ export function bytesOf({
 }
 
 /** Returns how much a call counts against the limit of open calls: 1, or 1 per command of a batch or block. */
-export function weightOf({ proposeBatch, objectBlock }: Omit<CallSent, "id">): number {
+export function callWindowSlots({ proposeBatch, objectBlock }: Omit<CallSent, "id">): number {
   if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);
 }

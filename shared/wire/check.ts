@@ -4,7 +4,7 @@
  */
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
-import { escaped } from "../text/escape.js";
+import { escapeControlChars } from "../text/escape.js";
 import { isSafeUint } from "../types/ids.js";
 
 type Maybe<T> = T | null | undefined;
@@ -40,14 +40,14 @@ export function optionalName(value: Maybe<string>, what: string): string {
  * application's exception, and masters include it in messages that are shown in terminals.
  */
 export function text(value: Maybe<string>, what: string): string {
-  return value ? cut(escaped(bounded(value, LIMITS.wireTextCharsMax, what))) : "";
+  return value ? truncateForWire(escapeControlChars(bounded(value, LIMITS.wireTextCharsMax, what))) : "";
 }
 
 /**
  * Prepares text for sending: truncates it to the length that receivers accept, and replaces incomplete UTF-16 surrogate
  * pairs, which truncation can cause. They cannot be encoded as UTF-8, and `encodeURI` throws for them.
  */
-export function cut(value: string, charsMax: number = LIMITS.wireTextCharsMax): string {
+export function truncateForWire(value: string, charsMax: number = LIMITS.wireTextCharsMax): string {
   return (value.length <= charsMax ? value : `${value.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 

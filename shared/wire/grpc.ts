@@ -10,7 +10,7 @@ import { Metadata as EmptyMetadata } from "@grpc/grpc-js";
 import type { Writer } from "protobufjs";
 import { drumline } from "#gen/drumline.js";
 import { OpError } from "../errors.js";
-import { type CallBytes, CallMemory } from "./call-memory.js";
+import { CallMemory, type CallMemoryAccount } from "./call-memory.js";
 import { connect } from "./channel.js";
 import { opErrorOf, statusOf } from "./grpc-status.js";
 import { type Decodable, decodeMessage } from "./safe-reader.js";
@@ -190,7 +190,7 @@ export interface CallContext {
   readonly signal: AbortSignal;
   readonly metadata: Metadata;
   /** Memory accounting of the call. Handlers must run queries with large answers through `bytes.lookUp`. */
-  readonly bytes: CallBytes;
+  readonly bytes: CallMemoryAccount;
 }
 
 type AnyMethod = Method<never, unknown, never, unknown>;
@@ -232,7 +232,7 @@ export function serve<Service extends Record<string, AnyMethod>>(
 const INTERNAL = 13;
 
 /** The part of CallLimits that returns the memory accounting of a call, which is identified by its metadata. */
-type Limits = { of(metadata: Metadata): CallBytes | undefined } | undefined;
+type Limits = { of(metadata: Metadata): CallMemoryAccount | undefined } | undefined;
 type Failed = (error: unknown) => ReturnType<typeof statusOf>;
 
 interface MethodParts {
@@ -406,7 +406,7 @@ export async function* callStream<Request, Reply>(
   const { path, requestSerialize, responseDeserialize } = method;
   const metadata = options.metadata ?? new EmptyMetadata();
   const call = client.makeServerStreamRequest(path, requestSerialize, responseDeserialize, request, metadata);
-  const cancel = () => leaveStream(call);
+  const cancel = () => cancelStreamQuietly(call);
   options.signal?.addEventListener("abort", cancel, { once: true });
   try {
     // By default, leaving the loop would destroy the stream with an error.
@@ -417,7 +417,7 @@ export async function* callStream<Request, Reply>(
   } finally {
     options.signal?.removeEventListener("abort", cancel);
     call.on("error", () => {}); // the cancellation itself
-    leaveStream(call);
+    cancelStreamQuietly(call);
     call.destroy();
   }
 }
@@ -426,7 +426,7 @@ export async function* callStream<Request, Reply>(
  * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error. Such
  * instrumentation uses the first status that the stream emits, so this emits OK before the cancellation.
  */
-export function leaveStream(call: { cancel(): void; emit?(event: "status", status: object): unknown }): void {
+export function cancelStreamQuietly(call: { cancel(): void; emit?(event: "status", status: object): unknown }): void {
   call.emit?.("status", { code: 0, details: "", metadata: new EmptyMetadata() });
   call.cancel();
 }

@@ -2,7 +2,7 @@
 import type { drumline } from "#gen/drumline.js";
 import { LIMITS } from "../limits.js";
 import type { KeyspaceReport, MethodName } from "../types/object-reports.js";
-import { cut, list, name, optionalName, uint } from "./check.js";
+import { list, name, optionalName, truncateForWire, uint } from "./check.js";
 
 type OnWire = drumline.v1.KeyspaceReport.$Properties;
 type Maybe<T> = T | null | undefined;
@@ -18,7 +18,7 @@ const COUNTS_MAX = 64;
  * the report.
  */
 export function keyspaceReportToWire({ ahead, ...report }: KeyspaceReport): OnWire {
-  const short = (text: string): string => cut(text, LIMITS.wireNameCharsMax);
+  const short = (text: string): string => truncateForWire(text, LIMITS.wireNameCharsMax);
   const named = <Row extends MethodName>(row: Row): Row => ({
     ...row,
     type: short(row.type),

@@ -5,13 +5,12 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
-import { atOnce, type Sliced } from "../scheduling/sliced.js";
+import { runAllSteps, type SteppedComputation } from "../scheduling/sliced.js";
 import { REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
 import type {
   ApplyTrouble,
   ChildSlots,
   ClusterInfo,
-  CopyProgress,
   HostDelta,
   HostLoad,
   HostOverload,
@@ -19,12 +18,13 @@ import type {
   MemberProgress,
   NodeHostInfo,
   ShardLoad,
+  SnapshotTransferProgress,
 } from "../types/control.js";
 import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
 import { FEATURE_LEVEL_MIN, UNREPORTED_VERSION } from "../types/features.js";
 import type { Incarnation } from "../types/ids.js";
 import { REPORT_BUCKETS } from "../types/report-sums.js";
-import { cut, hex8, list, name, optionalName, positive, present, text, uint } from "./check.js";
+import { hex8, list, name, optionalName, positive, present, text, truncateForWire, uint } from "./check.js";
 import { membershipFromWire, membershipToWire, roleFromWire, roleToWire } from "./membership-codec.js";
 import { keyspaceReportFromWire, keyspaceReportToWire } from "./object-report-codec.js";
 import { decodeMessage, splitMessage } from "./safe-reader.js";
@@ -36,7 +36,7 @@ export function encodeNodeHostInfo(info: NodeHostInfo): Uint8Array {
 }
 
 export function decodeNodeHostInfo(bytes: Uint8Array): NodeHostInfo {
-  return atOnce(readNodeHostInfo(bytes));
+  return runAllSteps(readNodeHostInfo(bytes));
 }
 
 /** The protobuf field number of `cluster_info` in NodeHostInfo, which has one row per replica. */
@@ -58,7 +58,7 @@ export function hostIdOfDelta(bytes: Uint8Array): string {
  * Decodes a report, and yields after each replica's row so that the caller can pause. A report may have thousands of
  * rows, and decoding it must not block the master.
  */
-export function* readNodeHostInfo(bytes: Uint8Array): Sliced<NodeHostInfo> {
+export function* readNodeHostInfo(bytes: Uint8Array): SteppedComputation<NodeHostInfo> {
   const { rest, parts } = splitMessage(bytes, ROWS_FIELD);
   const info = nodeHostInfoFromWire(decodeMessage(v1.NodeHostInfo, rest));
   positive(info.sequence, "sequence");
@@ -91,11 +91,11 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     logInfoIncluded: info.logInfoIncluded,
     logInfo: [...info.logInfo],
     silentPeers: [...info.silentPeers],
-    contacts: (info.contacts ?? []).map((contact) => ({ ...contact, why: cut(contact.why) })),
+    contacts: (info.contacts ?? []).map((contact) => ({ ...contact, why: truncateForWire(contact.why) })),
     stopping: info.stopping,
     highestMasterLineage: info.highestMasterLineage,
     highestMasterTerm: info.highestMasterTerm,
-    directoryFault: cut(info.directoryFault),
+    directoryFault: truncateForWire(info.directoryFault),
     recoveredSequence: info.recoveredSequence,
     durableSequence: info.durableSequence,
     controlLevel: info.controlLevel,
@@ -106,7 +106,7 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     uptimeMs: info.uptimeMs ?? 0,
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
     keyspaces: (info.keyspaces ?? []).map(keyspaceReportToWire),
-    accessWarnings: (info.accessWarnings ?? []).map((warning) => cut(warning)),
+    accessWarnings: (info.accessWarnings ?? []).map((warning) => truncateForWire(warning)),
     ...(info.certificate && {
       certificateExpiresAtMs: info.certificate.expiresAtMs,
       caExpiresAtMs: info.certificate.caExpiresAtMs,
@@ -273,13 +273,13 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     applied: c.applied,
     commit: c.commit,
     progress: [...c.progress],
-    fault: cut(c.fault),
+    fault: truncateForWire(c.fault),
     stateHash: c.stateHash,
-    waiting: cut(c.waiting),
+    waiting: truncateForWire(c.waiting),
     lastIndex: c.logEnd?.index ?? 0,
     lastTerm: c.logEnd?.term ?? 0,
     load: c.load ?? null,
-    trouble: c.trouble?.damage ? { ...c.trouble, damage: cut(c.trouble.damage) } : (c.trouble ?? null),
+    trouble: c.trouble?.damage ? { ...c.trouble, damage: truncateForWire(c.trouble.damage) } : (c.trouble ?? null),
     refusal: c.refusal ?? null,
     ...(c.unchecked === true && { unchecked: true }),
     split: c.split
@@ -396,7 +396,7 @@ function progressFromWire(m: drumline.v1.MemberProgress.$Properties): MemberProg
   };
 }
 
-function copyFromWire(m: drumline.v1.CopyProgress.$Properties): CopyProgress {
+function copyFromWire(m: drumline.v1.CopyProgress.$Properties): SnapshotTransferProgress {
   return {
     sentBytes: uint(m.sentBytes, "sentBytes"),
     totalBytes: uint(m.totalBytes, "totalBytes"),

@@ -16,7 +16,7 @@ import type {
   ReportReply,
   RequestFence,
 } from "../types/control.js";
-import { cut, list, name, optionalName, positive, present, text, uint } from "./check.js";
+import { list, name, optionalName, positive, present, text, truncateForWire, uint } from "./check.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
 import { bucketsFromWire, childrenFromWire } from "./report-codec.js";
 import { decodeMessage } from "./safe-reader.js";
@@ -28,7 +28,7 @@ type RequestMessage = Omit<drumline.v1.HostRequest.$Properties, "action">;
 export function encodeReportReply(reply: ReportReply): Uint8Array {
   const { masterTerm, masterLineage, refusal } = reply;
   const requests = reply.requests.map(requestToWire);
-  const said = { refusalCode: refusal?.code ?? "", refusalDetail: cut(refusal?.detail ?? "") };
+  const said = { refusalCode: refusal?.code ?? "", refusalDetail: truncateForWire(refusal?.detail ?? "") };
   return v1.ReportReply.encode({
     masterTerm,
     masterLineage,
@@ -69,7 +69,7 @@ export function decodeHostRequest(bytes: Uint8Array): HostRequest {
 }
 
 export function encodeHostResult(result: HostResult): Uint8Array {
-  return v1.HostResult.encode({ ...result, detail: cut(result.detail) }).finish();
+  return v1.HostResult.encode({ ...result, detail: truncateForWire(result.detail) }).finish();
 }
 
 export function decodeHostResult(bytes: Uint8Array): HostResult {

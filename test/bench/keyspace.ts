@@ -5,7 +5,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { CREATE_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
+import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { Deadline } from "../../deploy/cli/local/wait.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -41,7 +41,7 @@ async function throughput(propose: (key: string, command: Uint8Array) => Promise
 async function compare(cluster: LocalCluster, client: ShardClient, app: string): Promise<void> {
   const limit = new Deadline(START_MS, new AbortController().signal);
   await limit.until("the keyspace is created", () =>
-    cluster.control.createKeyspace(app, { app, shards: SHARDS, timeoutMs: CREATE_MS }),
+    cluster.control.createKeyspace(app, { app, shards: SHARDS, timeoutMs: CREATE_SHARDS_TIMEOUT_MS }),
   );
   await cluster.control.waitForKeyspace(app, { timeoutMs: START_MS });
   const keyspace = await client.keyspace(app);

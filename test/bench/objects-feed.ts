@@ -9,7 +9,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { connect, type FeedClient } from "../../nodehost/objects.js";
-import { appWith } from "../../shared/types/storage.js";
+import { appNameForStorage } from "../../shared/types/storage.js";
 import { eventually } from "../kit/wait.js";
 import { Note } from "./objects-note.js";
 
@@ -90,7 +90,7 @@ try {
   await cluster.startHosts(3);
   const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
   for (const storage of ["memory", "disk"]) {
-    const app = appWith("objects-note", storage);
+    const app = appNameForStorage("objects-note", storage);
     await eventually("the keyspace is accepted", () =>
       cluster.control.createKeyspace(storage, { app, shards: SHARDS }),
     );

@@ -7,15 +7,15 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as library from "../../nodehost/index.js";
-import { Rollout, UnknownMethod } from "../../nodehost/objects/calls/rollout.js";
+import { RolloutDetector, UnknownMethod } from "../../nodehost/objects/calls/rollout.js";
 import * as objects from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { importRecords } from "../../shared/client/objects/transfer.js";
-import { PHRASES } from "../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../../shared/codec/older-peers.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, type OpError } from "../../shared/errors.js";
 import { shardTimeOfRefusal } from "../../shared/objects/deadline.js";
-import { operateWith, operationCall } from "../../shared/objects/operations.js";
+import { createOperationCaller, operationCall } from "../../shared/objects/operations.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
@@ -98,7 +98,7 @@ async function errorOf(shards: ShardClient, { call, isWatch }: Case): Promise<Op
 
 /** Checks one good record, then one of an unknown type, and resolves to the second error. Nothing may be written. */
 async function dryRun(shards: ShardClient, run: typeof importRecords): Promise<unknown> {
-  const operate = operateWith((call) => shards.callObject(call, PATIENT));
+  const operate = createOperationCaller((call) => shards.callObject(call, PATIENT));
   const target: Parameters<typeof run>[1] = {
     operate,
     shardOf: async () => 1,
@@ -156,8 +156,12 @@ test("a client of 0.3 understands what a host has learned from others about an u
   const { UnknownName } = await moduleOf03("shared/client/unknown-name.js");
   const toOld = async (known: string) => {
     const ask = async () => new Map([["room", new Set([known])]]);
-    const unknown = new UnknownMethod(PHRASES.unknownMember("room", "command or query", "add"), "room", "add");
-    const rollout = new Rollout({ env: createRealEnv(), others: () => ["other:1"], ask });
+    const unknown = new UnknownMethod(
+      STABLE_ERROR_PHRASES.unknownMember("room", "command or query", "add"),
+      "room",
+      "add",
+    );
+    const rollout = new RolloutDetector({ env: createRealEnv(), others: () => ["other:1"], ask });
     return wire.errorFromWire(errorToWire(await rollout.explain("rooms", unknown)));
   };
   const name = new UnknownName();
@@ -168,7 +172,7 @@ test("a client of 0.3 understands what a host has learned from others about an u
 });
 
 test("the text of an error on the wire decides nothing", () => {
-  const sent = { code: "DL_ERR_INVALID_ARGUMENT", detail: PHRASES.unknownType("hall") };
+  const sent = { code: "DL_ERR_INVALID_ARGUMENT", detail: STABLE_ERROR_PHRASES.unknownType("hall") };
   for (const reason of ["", "other", "of a later version"])
     assert.equal(errorFromWire({ ...sent, reason }).reason, undefined);
   assert.equal(errorFromWire({ ...sent, reason: "deadline", lateMs: Number.NaN }).lateMs, undefined);

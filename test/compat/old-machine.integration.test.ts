@@ -6,7 +6,7 @@ import { pathToFileURL } from "node:url";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { SnapshotFrames } from "../../nodehost/objects/state/snapshot.js";
 import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
-import { findIn } from "../../shared/objects/find.js";
+import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
 import { seedsOf } from "../kit/volume.js";
@@ -66,7 +66,7 @@ for (const { release, featureLevel, seed } of CASES) {
     const subject: Subject = {
       call: (key, name, ...args) => shards.call(key, name, args),
       find: (index, options) =>
-        all(findIn([(request) => shards.operate(1, "find", request)], { type: "box", index }, options)),
+        all(findAcrossShards([(request) => shards.operate(1, "find", request)], { type: "box", index }, options)),
       keys: async () => leader.keys("box", undefined, 100),
     };
     const model = new DataModel(seed);

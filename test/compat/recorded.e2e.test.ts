@@ -13,7 +13,7 @@ import type { NodeHost, SessionState } from "../../nodehost/index.js";
 import { SnapshotParser } from "../../nodehost/rsm/snapshot-parser.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { isOpError } from "../../shared/errors.js";
-import { portAbove } from "../../shared/input/host-port.js";
+import { withPortOffset } from "../../shared/input/host-port.js";
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { tempDir } from "../kit/temp.js";
 import { volume } from "../kit/volume.js";
@@ -124,7 +124,7 @@ function lasting({ hosts, shards, operations, events }: RecordedAnswers): Record
 async function checkAnswers(top: string, masters: readonly Master[], recorded: RecordedAnswers): Promise<void> {
   await eventually("a master leads", () => masters.some(({ loop }) => loop.view() !== undefined));
   const build = await Build.open(ROOT, top);
-  const addresses = masters.map(({ options }) => portAbove(options.raftAddress, 1));
+  const addresses = masters.map(({ options }) => withPortOffset(options.raftAddress, 1));
   const answers = await build.answers("--master", addresses.join(","));
   const events = answers.events.slice(0, recorded.events.length);
   assert.deepEqual(lasting({ ...answers, events }), lasting(recorded));

@@ -6,12 +6,12 @@ import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { startHttpServer } from "../../deploy/server/http-server.js";
-import { look } from "../../master/api/dashboard/dashboard-queries.js";
+import { answerDashboardQuery } from "../../master/api/dashboard/dashboard-queries.js";
 import { createDashboard, type MasterPage } from "../../master/dashboard/index.js";
 import type { ReportStore } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { Slicer } from "../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import { bigDeployment, hostIdOf } from "../kit/big-deployment.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
 import { HANG_MS } from "../kit/wait.js";
@@ -42,7 +42,9 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   before(async () => {
     const ask = async (question: string): Promise<string> => {
       if (down) throw new Error("no master");
-      const answer = JSON.parse(await look({ ...small, slicer: new Slicer(env, 500), about: ABOUT }, question));
+      const answer = JSON.parse(
+        await answerDashboardQuery({ ...small, slicer: new TimeSlicer(env, 500), about: ABOUT }, question),
+      );
       const json = JSON.stringify({ ...answer, head: { ...answer.head, ...head } });
       return json.replaceAll("name-7", JSON.stringify(MARKUP).slice(1, -1));
     };
@@ -169,7 +171,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
   it("counts down to the replacement of a silent host", async () => {
     const silent = bigDeployment({ hosts: 5, shards: 4, silent: 1, zones: 1, silentForMs: 3_500 });
     const ask = (question: string): Promise<string> =>
-      look({ ...silent, slicer: new Slicer(env, 500), about: ABOUT }, question);
+      answerDashboardQuery({ ...silent, slicer: new TimeSlicer(env, 500), about: ABOUT }, question);
     const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     const other = await startHttpServer({ address: "127.0.0.1:0", pages: createDashboard({ env, ask }), ...probes });
     try {
@@ -186,7 +188,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     const masters = (): MasterPage[] =>
       others.map(({ address }, i) => ({ raftAddress: `m:${i + 1}`, origin: `http://${address}` }));
     const ask = (question: string): Promise<string> =>
-      look({ ...small, slicer: new Slicer(env, 500), about: ABOUT }, question);
+      answerDashboardQuery({ ...small, slicer: new TimeSlicer(env, 500), about: ABOUT }, question);
     const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     for (const _ of [1, 2, 3]) {
       const pages = createDashboard({ env, ask, masters });

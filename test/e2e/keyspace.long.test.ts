@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { CREATE_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
+import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { decodeKvNumber } from "../../nodehost/apps/index.js";
 import { ShardClient, type ShardKeyspace, ShardRegistry } from "../../shared/client/index.js";
@@ -104,7 +104,7 @@ async function startKeyspace(t: TestContext, app: string, program: string) {
   await cluster.startMasters(1);
   await cluster.startHosts(3);
   await limit.until("the keyspace is created", () =>
-    cluster.control.createKeyspace("tasks", { app, shards: 2, timeoutMs: CREATE_MS }),
+    cluster.control.createKeyspace("tasks", { app, shards: 2, timeoutMs: CREATE_SHARDS_TIMEOUT_MS }),
   );
   await cluster.control.waitForKeyspace("tasks", PATIENT);
   const registry = await ShardRegistry.open(

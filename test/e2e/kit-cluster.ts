@@ -5,7 +5,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
-import { CREATE_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
+import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { awaitStrength, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
 
@@ -109,7 +109,7 @@ export class LoadedCluster implements Checked {
     await this.limit.until("all hosts up", async () => {
       return (await control.hosts()).filter((row) => row.state === "up").length === hosts;
     });
-    const request = { key: "e2e", app, voters: VOTERS, timeoutMs: CREATE_MS };
+    const request = { key: "e2e", app, voters: VOTERS, timeoutMs: CREATE_SHARDS_TIMEOUT_MS };
     this.shardIds = await this.limit.until("the shards are created", () => control.createShards(count, request));
     await awaitStrength(this.shardIds, this);
   }

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
+import { votersIfFullyReplicated } from "../../deploy/cli/demo/demo-verify.js";
 import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
@@ -22,7 +22,7 @@ const IMPORTED_ID = 1000;
 
 /** Hosts of the shard's voters; the last one is the leader's. */
 async function hostsOf(loaded: LoadedCluster, shardId: number): Promise<[Member, Member, Member]> {
-  const placed = votersAtStrength(shardId, 3, await loaded.views.infos(loaded.addresses()));
+  const placed = votersIfFullyReplicated(shardId, 3, await loaded.views.infos(loaded.addresses()));
   assert.ok(typeof placed !== "string", String(placed));
   placed.sort((a, b) => Number(a.replica.isLeader) - Number(b.replica.isLeader));
   const [first, second, third] = placed.map(({ hostId }) => loaded.cluster.host(hostId));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CREATE_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
+import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
@@ -16,7 +16,7 @@ test("with --session-timeout an unused session expires, and withSession opens an
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(1);
-  const request = { key: "e2e", app: "kv", voters: 1, timeoutMs: CREATE_MS };
+  const request = { key: "e2e", app: "kv", voters: 1, timeoutMs: CREATE_SHARDS_TIMEOUT_MS };
   const [shardId = 0] = await limit.until("a shard is created", () => cluster.control.createShards(1, request));
   const [host] = cluster.hosts;
   assert.ok(host !== undefined);

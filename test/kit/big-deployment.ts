@@ -2,7 +2,7 @@
  * Builds, in memory, a leading master's view of a deployment of any size, with some silent hosts. For tests of the
  * dashboard and of command output.
  */
-import { applyCommand, MasterState, type ReplicaPlace } from "../../master/db/index.js";
+import { applyCommand, MasterState, type ReplicaLocation } from "../../master/db/index.js";
 import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../master/detect/index.js";
 import { derivePlanConfig, NO_MEMORY, type Plan, type PlanView, plan } from "../../master/plan/index.js";
 import type { ClusterInfo, NodeHostInfo, ShardLoad } from "../../shared/types/control.js";
@@ -87,7 +87,7 @@ function shardsOf(state: MasterState, options: BigOptions): NodeHostInfo[] {
   const clusters = Array.from({ length: hosts }, (): ClusterInfo[] => []);
   const atMs = ZERO_WALL_MS;
   for (let i = 0; i < shards; i++) {
-    const places = VOTERS.map((v): ReplicaPlace => {
+    const places = VOTERS.map((v): ReplicaLocation => {
       const hostId = hostIdOf((i + v) % hosts);
       return { replicaId: 0, hostId, dataSetId: hostId };
     });

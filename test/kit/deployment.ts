@@ -18,7 +18,7 @@ import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import type { Bus } from "../../shared/bus/index.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { isOpError } from "../../shared/errors.js";
-import { portAbove } from "../../shared/input/host-port.js";
+import { withPortOffset } from "../../shared/input/host-port.js";
 import { callUnary, MASTER_SERVICE, type Method } from "../../shared/wire/index.js";
 import { createSteadyEnv } from "./steady.js";
 import { tempDir } from "./temp.js";
@@ -126,7 +126,7 @@ export class Deployment {
     const base = { spares, env: this.#env, bus, deploymentId: DEPLOYMENT, raftAddress, known, dataDir, ...options };
     const master = await Master.open({ ...base, timing: TIMING, rttMs: RTT_MS });
     master.setBalanceWindow(this.#balanceUntilMs);
-    const address = portAbove(raftAddress, 1);
+    const address = withPortOffset(raftAddress, 1);
     const backupDir = this.hasBackupDirs ? `${dataDir}-backups` : undefined;
     const service = { env: this.#env, master, address, backupDir };
     const api = await startAdminService({ ...service, version: "test", settings: SETTINGS });
@@ -283,7 +283,7 @@ export class Deployment {
 }
 
 function memberAt(replicaId: number, raftAddress: string): MasterMember {
-  return { replicaId, raftAddress, apiAddress: portAbove(raftAddress, 1) };
+  return { replicaId, raftAddress, apiAddress: withPortOffset(raftAddress, 1) };
 }
 
 export function codeIs(code: string, detail: RegExp = /./) {

@@ -8,7 +8,12 @@ import { dirname } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { Load } from "../../deploy/cli/demo/demo-load.js";
-import { checkWrites, type HostViews, replicasEqual, votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
+import {
+  checkWrites,
+  type HostViews,
+  replicasEqual,
+  votersIfFullyReplicated,
+} from "../../deploy/cli/demo/demo-verify.js";
 import { Deadline } from "../../deploy/cli/local/wait.js";
 
 export { tempDir } from "./temp.js";
@@ -45,7 +50,7 @@ export async function awaitStrength(shardIds: readonly number[], checked: Omit<C
   await limit.until("all shards at strength", async () => {
     const infos = await views.infos(checked.addresses());
     for (const shardId of shardIds) {
-      const state = votersAtStrength(shardId, voters, infos);
+      const state = votersIfFullyReplicated(shardId, voters, infos);
       if (typeof state === "string") throw new Error(state);
     }
     return true;
@@ -62,7 +67,7 @@ export async function checkAll(checked: Checked): Promise<void> {
   const shardIds = ledgers.map((ledger) => ledger.shardId);
   await awaitStrength(shardIds, checked);
   const addressesOf = async (shardId: number): Promise<string[]> => {
-    const placed = votersAtStrength(shardId, voters, await views.infos(checked.addresses()));
+    const placed = votersIfFullyReplicated(shardId, voters, await views.infos(checked.addresses()));
     if (typeof placed === "string") throw new Error(placed);
     return placed.map((one) => one.address);
   };

@@ -13,12 +13,12 @@ import {
   objectCalls,
 } from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
-import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
-import { roundsWithin } from "../../shared/client/objects/find-wait.js";
+import { createFollowTransport, createShardFinders, type DataRoute } from "../../shared/client/objects/data-calls.js";
+import { createIndexRetrySchedule } from "../../shared/client/objects/find-wait.js";
 import { slotOf } from "../../shared/codec/slots.js";
-import { findIn } from "../../shared/objects/find.js";
-import { followIn, positionOf } from "../../shared/objects/follow.js";
-import { returnedBy } from "../../shared/objects/handle.js";
+import { findAcrossShards } from "../../shared/objects/find.js";
+import { followCollection, parseFollowOptions } from "../../shared/objects/follow.js";
+import { unwrapAnswer } from "../../shared/objects/handle.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { all, type Subject } from "./data-model.js";
 import { Hosts } from "./hosts.js";
@@ -105,18 +105,18 @@ export class ObjectHosts implements Subject {
   async call(key: string, name: string, ...args: unknown[]): Promise<unknown> {
     const id = { client: "test", number: ++this.#number, latestMs: Date.now() + 250_000, confirmed: 0 };
     const call = { shardId: shardOf(key), type: this.definition.name, key, name, args: encodeValue(args, name), id };
-    return returnedBy(await this.#route.call(call));
+    return unwrapAnswer(await this.#route.call(call));
   }
 
   /** With `waits`, it waits while the index is being filled, as a client does. */
   find(index: string, options: unknown, { waits = true } = {}): Promise<unknown[]> {
-    const target = { type: this.definition.name, index, rounds: roundsWithin(waits ? HANG_MS : 0) };
-    return all(findIn(finders(this.#route, SHARDS), target, options));
+    const target = { type: this.definition.name, index, rounds: createIndexRetrySchedule(waits ? HANG_MS : 0) };
+    return all(findAcrossShards(createShardFinders(this.#route, SHARDS), target, options));
   }
 
   follow(key: string, collection: string) {
-    const transport = follower(this.#route, async () => shardOf(key));
-    return followIn(transport, { type: this.definition.name, key, collection }, positionOf());
+    const transport = createFollowTransport(this.#route, async () => shardOf(key));
+    return followCollection(transport, { type: this.definition.name, key, collection }, parseFollowOptions());
   }
 
   async keys(): Promise<string[]> {

@@ -13,7 +13,7 @@ import { ObjectMachine, type ShardMachine } from "../../nodehost/objects/state/m
 import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
-import { returnedBy } from "../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../shared/objects/handle.js";
 import { type Operations, operationCall } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
@@ -107,7 +107,7 @@ export class ObjectShards {
     const call = { shardId: this.shardOf(key), type, key, name, args: encodeValue(args, "arguments"), id, ...fields };
     return this.#send(call)
       .finally(() => void this.#open--)
-      .then(returnedBy);
+      .then(unwrapAnswer);
   }
 
   operate<Name extends keyof Operations>(

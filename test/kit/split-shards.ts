@@ -2,7 +2,7 @@
  * `ObjectShards` at feature level 4 whose shard 1 has all slots and can be split, step by step. The key "elsewhere"
  * always belongs to shard 99.
  */
-import { childPayload } from "../../nodehost/objects/admin/split.js";
+import { deriveChildSnapshot } from "../../nodehost/objects/admin/split.js";
 import { defined } from "../../shared/assert.js";
 import { SLOTS, slotOf } from "../../shared/codec/slots.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -79,13 +79,13 @@ export class SplitShards extends ObjectShards {
   }
 }
 
-/** `childPayload` for chunks in memory. */
+/** `deriveChildSnapshot` for chunks in memory. */
 export async function childOf(
   chunks: readonly Uint8Array[],
-  options: Parameters<typeof childPayload>[1],
+  options: Parameters<typeof deriveChildSnapshot>[1],
 ): Promise<Uint8Array[]> {
   const made: Uint8Array[] = [];
-  for await (const chunk of childPayload(streamOf(chunks), options)) made.push(chunk);
+  for await (const chunk of deriveChildSnapshot(streamOf(chunks), options)) made.push(chunk);
   return made;
 }
 

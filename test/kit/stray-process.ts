@@ -5,7 +5,7 @@
  */
 import { createRequire } from "node:module";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { EffectScopes, type Scope } from "../../nodehost/objects/run/effect-scope.js";
+import { type EffectAttemptScope, EffectScopes } from "../../nodehost/objects/run/effect-scope.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 
 const load = (): { onExit(call: () => void): () => void } => createRequire(import.meta.url)("signal-exit");
@@ -13,7 +13,7 @@ const seen: string[] = [];
 const note = (who: string) => (error: unknown) => void seen.push(`${who} ${Object(error).message}`);
 const scopes = new EffectScopes(createRealEnv(), undefined, note("effect"));
 const task = { type: "job", key: "a", name: "work.run", label: "" };
-const scope: Scope = { what: "job.work.run", task, number: 1, state: "running", mark() {} };
+const scope: EffectAttemptScope = { what: "job.work.run", task, number: 1, state: "running", mark() {} };
 
 async function leak(when: string): Promise<void> {
   const fail = (how: string) => (): never => {

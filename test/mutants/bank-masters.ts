@@ -69,7 +69,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "silent-voter-removed-alone",
     file: "master/plan/repair/operation-steps.ts",
-    find: "return isExpendable(member) ||",
+    find: "return mayRemoveBeforeReplacement(member) ||",
     replace: "return member.lost ||",
     invariant: "a voter whose host may return is removed without a successor (M4)",
     tests: ["master/plan/repair/late-changes.test.ts"],
@@ -358,8 +358,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "silent-machines-have-no-vote",
     file: "master/detect/deployment-clock.ts",
-    find: "countVotes([...silent, ",
-    replace: "countVotes([...silent.slice(0, 0), ",
+    find: "medianClockRange([...silent, ",
+    replace: "medianClockRange([...silent.slice(0, 0), ",
     invariant: "the masters take the time from the first machine that is up (T1)",
     tests: ["test/sim/system/wrong-clocks.integration.test.ts"],
   },

@@ -185,9 +185,9 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-refusal-from-uncommitted",
     file: "nodehost/objects/run/executor.ts",
-    find: "calls = pushed(calls, pending);",
+    find: "calls = pushOrCreate(calls, pending);",
     replace:
-      "(calls = pushed(calls, pending)) && pending.answer.kind === AnswerKind.Refused && this.#answer(pending, machine.index);",
+      "(calls = pushOrCreate(calls, pending)) && pending.answer.kind === AnswerKind.Refused && this.#answer(pending, machine.index);",
     invariant: "a refusal leaves although the state that it rests on may be lost",
     tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
@@ -258,8 +258,8 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-message-lost",
     file: "nodehost/objects/tasks/courier.ts",
-    find: "entry), OWN_REQUEST);",
-    replace: "entry), OWN_REQUEST).catch(() => {});",
+    find: "entry), INTERNAL_REQUEST_OPTIONS);",
+    replace: "entry), INTERNAL_REQUEST_OPTIONS).catch(() => {});",
     invariant: "a message leaves the outbox although its delivery failed",
     tests: ["nodehost/objects/admin/transfers.integration.test.ts"],
   },
@@ -283,7 +283,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-delivery-during-hold",
     file: "nodehost/objects/state/machine.ts",
-    find: "if (activeHold(this.#holds) !== undefined) return HELD;",
+    find: "if (activeHold(this.#holds) !== undefined) return BACKUP_HOLD_RESULT;",
     replace: "",
     invariant: "a message crosses the cut of a backup",
     quick: true,

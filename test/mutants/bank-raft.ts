@@ -77,8 +77,8 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "term-not-durable",
     file: "nodehost/raft/send.ts",
-    find: "if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushed(s.out.messages, message);",
-    replace: "if (s.durableTerm >= 0 || !claimsTerm(message)) s.out.messages = pushed(s.out.messages, message);",
+    find: "if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushOrCreate(s.out.messages, message);",
+    replace: "if (s.durableTerm >= 0 || !claimsTerm(message)) s.out.messages = pushOrCreate(s.out.messages, message);",
     invariant: "messages claim a term that a crash could undo (R9, P07)",
   },
   {
@@ -250,7 +250,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "promotion-strands-shard",
     file: "nodehost/raft/promotion.ts",
-    find: "  if (wouldStrand(s, change)) return;\n",
+    find: "  if (wouldLoseQuorum(s, change)) return;\n",
     replace: "",
     invariant: "a member gets its vote while the quorum would need silent members (R31)",
   },
@@ -289,15 +289,15 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "lease-promise-broken-by-vote",
     file: "nodehost/raft/dispatch.ts",
-    find: "(hasPromised(s) || inLease(s, m.from))",
-    replace: "inLease(s, m.from)",
+    find: "(isBoundByLease(s) || isLeaderSticky(s, m.from))",
+    replace: "isLeaderSticky(s, m.from)",
     invariant: "a voter that no longer knows its leader breaks its promise and votes for another (R24)",
     tests: ["nodehost/raft/lease.test.ts"],
   },
   {
     id: "lease-promise-broken-by-campaign",
     file: "nodehost/raft/election.ts",
-    find: "  if (hasPromised(s)) {\n",
+    find: "  if (isBoundByLease(s)) {\n",
     replace: "  if (s.nowMs < 0) {\n",
     invariant: "a voter breaks its promise by voting for itself (R24)",
     tests: ["nodehost/raft/lease.test.ts"],
@@ -443,7 +443,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "removed-leader-takes-data-along",
     file: "nodehost/raft/replication.ts",
-    find: "const index = Math.min(quorumValue(scratch), commitBound(s));",
+    find: "const index = Math.min(quorumValue(scratch), maxCommitIndex(s));",
     replace: "const index = quorumValue(scratch);",
     invariant: "a leader is removed while only it and a witness have the committed entries (L1)",
   },

@@ -5,7 +5,7 @@
 
 import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
@@ -23,7 +23,7 @@ import {
 } from "../common/words.js";
 import { waitForOperation } from "./show.js";
 
-export interface OrderFlags {
+export interface AdminRequestFlags {
   readonly reason?: string;
   readonly dryRun?: boolean;
   readonly force?: boolean;
@@ -31,7 +31,7 @@ export interface OrderFlags {
   readonly yes?: boolean;
 }
 
-export interface HostFlags extends OrderFlags {
+export interface HostFlags extends AdminRequestFlags {
   /** All hosts of this machine, in addition to those that are named. */
   readonly machine?: string;
 }
@@ -40,12 +40,12 @@ export interface MaintenanceFlags extends HostFlags {
   readonly for: string;
 }
 
-export interface HoldFlags extends OrderFlags {
+export interface HoldFlags extends AdminRequestFlags {
   readonly for?: string;
   readonly hold?: string;
 }
 
-export interface ChangeFlags extends OrderFlags, MemberFlags {
+export interface ChangeFlags extends AdminRequestFlags, MemberFlags {
   readonly name?: string;
   readonly revision?: string;
   readonly allNamed?: string;
@@ -53,23 +53,23 @@ export interface ChangeFlags extends OrderFlags, MemberFlags {
   readonly allPlaced?: string;
 }
 
-export interface AdoptFlags extends OrderFlags {
+export interface AdoptFlags extends AdminRequestFlags {
   readonly name?: string;
 }
 
 /** The reason of a command, for the history. The client adds the author. */
-export function audit(flags: Pick<OrderFlags, "reason">): { readonly reason: string } {
+export function audit(flags: Pick<AdminRequestFlags, "reason">): { readonly reason: string } {
   return { reason: flags.reason ?? "" };
 }
 
-export function orderOf(flags: Pick<OrderFlags, "reason" | "dryRun">): {
+export function adminRequestOptions(flags: Pick<AdminRequestFlags, "reason" | "dryRun">): {
   readonly reason: string;
   readonly dryRun: boolean;
 } {
   return { ...audit(flags), dryRun: flags.dryRun === true };
 }
 
-type Confirmation = Pick<OrderFlags, "yes" | "dryRun">;
+type Confirmation = Pick<AdminRequestFlags, "yes" | "dryRun">;
 
 /** Irreversible commands are dry runs without --yes. */
 export function isDryRun({ yes, dryRun }: Confirmation): boolean {
@@ -80,14 +80,14 @@ export function isDryRun({ yes, dryRun }: Confirmation): boolean {
  * Returns the exit code of an irreversible command. It is 1 if --yes is missing, so that a script does not assume that
  * the command was executed. With --dry-run it is 0, because only the plan was requested.
  */
-export function orderCode({ yes, dryRun }: Confirmation): number {
+export function confirmationExitCode({ yes, dryRun }: Confirmation): number {
   return yes === true || dryRun === true ? EXIT.ok : EXIT.failed;
 }
 
 /** Prints a note if nothing was changed, and returns the exit code. */
-export function confirmedCode(output: Output, flags: Confirmation): number {
+export function reportConfirmation(output: Output, flags: Confirmation): number {
   if (isDryRun(flags)) output.note("nothing was changed: add --yes to confirm");
-  return orderCode(flags);
+  return confirmationExitCode(flags);
 }
 
 interface StateOrder {
@@ -102,19 +102,19 @@ async function order(
   send: (hostIds: readonly string[], options: HostOrderOptions) => Promise<readonly string[]>,
 ): Promise<string[]> {
   const hostIds = await hostIdsOf(admin, words, flags.machine);
-  const plan = await send(hostIds, { force: flags.force === true, ...orderOf(flags) });
-  await tell(output, { hostIds, wanted, dryRun: flags.dryRun === true, plan });
+  const plan = await send(hostIds, { force: flags.force === true, ...adminRequestOptions(flags) });
+  await printPlan(output, { hostIds, wanted, dryRun: flags.dryRun === true, plan });
   return hostIds;
 }
 
-export interface OrderResult {
+export interface AdminRequestResult {
   readonly plan: readonly string[];
   readonly dryRun: boolean;
   readonly [field: string]: unknown;
 }
 
 /** Prints what a command does or would do. */
-export async function tell(output: Output, result: OrderResult): Promise<void> {
+export async function printPlan(output: Output, result: AdminRequestResult): Promise<void> {
   await output.learnNames(result.plan);
   if (output.json) output.object(result);
   else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
@@ -133,7 +133,7 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
     shown = left;
     const time = remainingMs === 0 ? "" : `, about ${ageText(remainingMs)} more`;
     if (output.json) output.object({ event: "progress", left, from, remainingMs });
-    else output.line(`${from - left} of ${counted(from, "member has", "members have")} left${time}`);
+    else output.line(`${from - left} of ${pluralize(from, "member has", "members have")} left${time}`);
   };
   await admin.waitForDrain(hostIds, { ...UNTIL_DONE, onProgress });
 }
@@ -158,7 +158,7 @@ export async function removeHosts(call: Call, words: readonly string[], flags: H
   // The removal is done, so a failure of this request must not fail the command.
   const status = await call.admin.detailed.status().catch(() => undefined);
   if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
-  return confirmedCode(call.output, flags);
+  return reportConfirmation(call.output, flags);
 }
 
 export async function acknowledge(
@@ -185,7 +185,7 @@ export async function acknowledge(
       ? `${hostId} is no longer treated as lost`
       : `${hostId} is treated as lost until it reports again: ${reasons.get(hostId)}`;
   });
-  await tell(output, { hostIds, undo, dryRun: false, plan });
+  await printPlan(output, { hostIds, undo, dryRun: false, plan });
 }
 
 export async function cancelOperation(
@@ -206,7 +206,7 @@ export async function setScheduler(
   output: Output,
   admin: MasterClient,
   paused: boolean,
-  flags: OrderFlags,
+  flags: AdminRequestFlags,
 ): Promise<void> {
   await (paused ? admin.pauseScheduler(audit(flags)) : admin.resumeScheduler(audit(flags)));
   if (output.json) output.object({ paused });
@@ -217,7 +217,7 @@ export async function holdShard({ output, admin }: Call, word: string, flags: Ho
   showHold(output, await admin.holdShard(word, { forMs: durationOf("for", flags.for ?? ""), ...audit(flags) }));
 }
 
-export async function releaseShard({ output, admin }: Call, word: string, flags: OrderFlags): Promise<void> {
+export async function releaseShard({ output, admin }: Call, word: string, flags: AdminRequestFlags): Promise<void> {
   showHold(output, await admin.releaseShard(word, audit(flags)));
 }
 
@@ -227,11 +227,11 @@ function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
   else output.line(`shard ${shardId} is on hold until ${new Date(holdUntilMs).toISOString()}`);
 }
 
-export async function deleteShard({ output, admin }: Call, word: string, flags: OrderFlags): Promise<number> {
+export async function deleteShard({ output, admin }: Call, word: string, flags: AdminRequestFlags): Promise<number> {
   const dryRun = isDryRun(flags);
   const { shardId, deleted, plan } = await admin.detailed.deleteShard(word, { dryRun, ...audit(flags) });
-  await tell(output, { shardId, deleted, dryRun, plan });
-  return confirmedCode(output, flags);
+  await printPlan(output, { shardId, deleted, dryRun, plan });
+  return reportConfirmation(output, flags);
 }
 
 /** Maps option names to the field names in the `--json` output, where the two differ. */
@@ -252,12 +252,12 @@ export async function changeShard(
   const wish = { ...given({ name: flags.name }), ...membersOfFlags(flags) };
   const fields = Object.keys(wish).map((option) => FIELDS[option] ?? option);
   const revision = countIfGiven("revision", flags.revision);
-  const change = { ...wish, ...given({ revision }), force: flags.force === true, ...orderOf(flags) };
+  const change = { ...wish, ...given({ revision }), force: flags.force === true, ...adminRequestOptions(flags) };
   const dryRun = flags.dryRun === true;
   if (word !== undefined) {
     const shardId = await admin.shardId(word);
     const plan = await admin.changeShard(String(shardId), change);
-    await tell(output, { shardId, fields, dryRun, plan });
+    await printPlan(output, { shardId, fields, dryRun, plan });
     return;
   }
   if (flags.name !== undefined || flags.revision !== undefined) {
@@ -266,17 +266,17 @@ export async function changeShard(
   const changed = await admin.changeShards({ named, app, place }, change);
   const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
   if (output.json) output.object({ fields, dryRun, shards: changed });
-  else await tell(output, { dryRun, plan: [...lines, counted(changed.length, "shard")] });
+  else await printPlan(output, { dryRun, plan: [...lines, pluralize(changed.length, "shard")] });
 }
 
 export async function adoptShard({ output, admin }: Call, word: string, flags: AdoptFlags): Promise<void> {
   const shardId = count("shard", word);
   const dryRun = flags.dryRun === true;
-  const { adopted, plan } = await admin.adoptShard(shardId, { name: flags.name ?? "", ...orderOf(flags) });
-  await tell(output, { shardId, adopted, dryRun, plan });
+  const { adopted, plan } = await admin.adoptShard(shardId, { name: flags.name ?? "", ...adminRequestOptions(flags) });
+  await printPlan(output, { shardId, adopted, dryRun, plan });
 }
 
-export interface MoveFlags extends OrderFlags {
+export interface MoveFlags extends AdminRequestFlags {
   readonly from: string;
   readonly to: string;
 }
@@ -288,16 +288,16 @@ export async function moveReplica(
   flags: MoveFlags,
 ): Promise<number | undefined> {
   const dryRun = flags.dryRun === true;
-  const options = { from: flags.from, to: flags.to, force: flags.force === true, ...orderOf(flags) };
+  const options = { from: flags.from, to: flags.to, force: flags.force === true, ...adminRequestOptions(flags) };
   const { shardId, replicaId, operationId, plan } = await admin.detailed.moveReplica(word, options);
-  await tell(output, { shardId, replicaId, operationId, dryRun, plan });
+  await printPlan(output, { shardId, replicaId, operationId, dryRun, plan });
   if (dryRun || operationId === 0) return undefined;
   if (flags.wait === true) return await waitForOperation(output, admin, String(operationId));
   output.note(`drumline op wait ${operationId} waits for it to finish`);
   return undefined;
 }
 
-export interface LeadFlags extends OrderFlags {
+export interface LeadFlags extends AdminRequestFlags {
   readonly on: string;
 }
 
@@ -305,17 +305,17 @@ export interface LeadFlags extends OrderFlags {
 export async function moveLeader({ output, admin, timeoutMs }: Call, word: string, flags: LeadFlags): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {
-    ...orderOf(flags),
+    ...adminRequestOptions(flags),
     ...UNTIL_DONE,
     onProgress({ shardId, replicaId }) {
       const what = `replica ${replicaId} does not lead yet; drumline plan --shard ${shardId} says why`;
       if (performance.now() > endMs) throw new OpError("DL_ERR_TIMEOUT", what);
     },
   });
-  await tell(output, { ...moved, dryRun: flags.dryRun === true, plan });
+  await printPlan(output, { ...moved, dryRun: flags.dryRun === true, plan });
 }
 
-export interface LimitFlags extends OrderFlags {
+export interface LimitFlags extends AdminRequestFlags {
   readonly copies?: string;
   readonly copiesPerHost?: string;
   readonly restartsPerHost?: string;
@@ -335,7 +335,7 @@ export async function changeLimits({ output, admin }: Call, flags: LimitFlags): 
     snapshotBytesPerSecond:
       snapshotBandwidth === undefined ? undefined : bandwidthOf("snapshot-bandwidth", snapshotBandwidth),
   };
-  const now = await admin.setLimits(given(limits), { reset: flags.reset === true, ...orderOf(flags) });
+  const now = await admin.setLimits(given(limits), { reset: flags.reset === true, ...adminRequestOptions(flags) });
   const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate } = now;
   if (output.json) {
     output.object(now);

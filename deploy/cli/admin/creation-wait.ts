@@ -4,7 +4,7 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
 import type { Output } from "../common/output.js";
-import { Waiting } from "../common/waiting.js";
+import { WaitReporter } from "../common/waiting.js";
 
 export interface WaitFlags {
   readonly wait?: boolean;
@@ -32,7 +32,7 @@ export function withWaitFlags(command: Command, until: string): Command {
     .option("--no-wait", "return as soon as the masters have recorded the request (the default in scripts)");
 }
 
-export function waits(output: Output, { wait, dryRun }: WaitFlags): boolean {
+export function shouldWait(output: Output, { wait, dryRun }: WaitFlags): boolean {
   return dryRun !== true && (wait ?? (process.stdout.isTTY === true && !output.json));
 }
 
@@ -44,7 +44,7 @@ export async function untilCreated(
   { output, admin }: Pick<Call, "output" | "admin">,
   readShards: () => Promise<readonly NewShard[]>,
 ): Promise<void> {
-  const waiting = new Waiting(output);
+  const waiting = new WaitReporter(output);
   const startMs = performance.now();
   const whyNot = async (): Promise<string> => {
     const shards = await readShards();

@@ -16,13 +16,13 @@ import {
 } from "../../../nodehost/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { parseHostPort, splitList } from "../../../shared/input/host-port.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { isUuid } from "../../../shared/types/ids.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
-import { idOf } from "../common/words.js";
-import { isDryRun, orderCode } from "./changes.js";
+import { parseIdArgument } from "../common/words.js";
+import { confirmationExitCode, isDryRun } from "./changes.js";
 
 export interface DataFlags {
   readonly data: string;
@@ -86,17 +86,17 @@ export async function runInspect(output: Output, flags: DataFlags): Promise<numb
 export async function runShrink(output: Output, flags: ShrinkFlags): Promise<number> {
   const report = await shrinkToSurvivors({
     ...placeOf(flags),
-    shardId: idOf("shard", flags.shard),
-    ...(flags.replica === undefined ? {} : { replicaId: idOf("replica", flags.replica) }),
+    shardId: parseIdArgument("shard", flags.shard),
+    ...(flags.replica === undefined ? {} : { replicaId: parseIdArgument("replica", flags.replica) }),
     ...(flags.target === undefined ? {} : { target: flags.target }),
     dryRun: isDryRun(flags),
   });
   if (output.json) {
     output.object({ ...report, before: plain(report.before), after: plain(report.after) });
-    return orderCode(flags);
+    return confirmationExitCode(flags);
   }
   for (const line of shrinkText(report)) output.line(line);
-  return orderCode(flags);
+  return confirmationExitCode(flags);
 }
 
 function shrinkText(report: ShrinkReport): string[] {
@@ -106,7 +106,7 @@ function shrinkText(report: ShrinkReport): string[] {
     `shard ${shardId}: replica ${replicaId} on host ${hostId} ${done ? "is" : "would be"} the only member`,
     `  members before: ${membersText(before)} (lineage ${before.lineage}, membership ${before.configChangeIndex})`,
     `  removed permanently: ${gone.join(", ")}; if they come back they fence themselves as soon as they meet a member`,
-    `  its log ends at index ${lastIndex}, term ${lastTerm}; the ${counted(uncommittedEntries, "entry", "entries")} after index ${commit}`,
+    `  its log ends at index ${lastIndex}, term ${lastTerm}; the ${pluralize(uncommittedEntries, "entry", "entries")} after index ${commit}`,
     uncommittedEntries === 1
       ? "  was not known to be committed, and now counts as committed"
       : "  were not known to be committed, and now count as committed",
@@ -125,7 +125,7 @@ export interface ReconfigureFlags extends DataFlags {
 }
 
 export async function runReconfigure(output: Output, flags: ReconfigureFlags): Promise<number> {
-  const place = { ...placeOf(flags), shardId: idOf("shard", flags.shard) };
+  const place = { ...placeOf(flags), shardId: parseIdArgument("shard", flags.shard) };
   if (flags.survivors === undefined && flags.members === undefined && flags.yes !== true) {
     const survivor = await describeSurvivor(place);
     if (output.json) output.object({ survivor });
@@ -145,7 +145,7 @@ export async function runReconfigure(output: Output, flags: ReconfigureFlags): P
   });
   if (output.json) output.object({ ...report, members: Object.fromEntries(report.members) });
   else for (const line of reconfigureText(report)) output.line(line);
-  return orderCode(flags);
+  return confirmationExitCode(flags);
 }
 
 function reconfigureText(report: ReconfigureReport): string[] {
@@ -178,15 +178,15 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
   const report = await importSnapshot({
     ...placeOf(flags),
     from: flags.from,
-    replicaId: idOf("replica", flags.replica),
+    replicaId: parseIdArgument("replica", flags.replica),
     members: membersFlag(flags.members),
-    ...(flags.lineage === undefined ? {} : { lineage: idOf("lineage", flags.lineage) }),
+    ...(flags.lineage === undefined ? {} : { lineage: parseIdArgument("lineage", flags.lineage) }),
     replace: flags.replace === true,
     dryRun: isDryRun(flags),
   });
   if (output.json) {
     output.object({ ...report, before: plain(report.before), after: plain(report.after) });
-    return orderCode(flags);
+    return confirmationExitCode(flags);
   }
   const { shardId, replicaId, app, index, term, exportedAtMs, before, after, replaced, done } = report;
   output.line(`shard ${shardId}: replica ${replicaId} ${done ? "is" : "would be"} made from the export`);
@@ -197,7 +197,7 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
   output.line("  what was written after the export is lost");
   if (replaced.length > 0) output.line(`  removed here: replica ${replaced.join(", ")}`);
   output.line(done ? "do the same on each host of the members, then start them" : "nothing was changed: add --yes");
-  return orderCode(flags);
+  return confirmationExitCode(flags);
 }
 
 /** Parses "11=host:port,12=host:port". Host ids are allowed instead of addresses. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -209,7 +209,7 @@ export function membersFlag(text: string): Map<number, string> {
       new OpError("DL_ERR_INVALID_ARGUMENT", `members has ${JSON.stringify(part)}, expected ${expected}`);
     const isTarget = parseHostPort(target) !== undefined || isUuid(target.toLowerCase());
     if (!isTarget || /[;=]/.test(target)) throw wrong("REPLICA=HOST:PORT or REPLICA=HOST-ID, separated by commas");
-    const replicaId = idOf("members", id);
+    const replicaId = parseIdArgument("members", id);
     if (members.has(replicaId)) throw wrong("each replica once");
     members.set(replicaId, isUuid(target.toLowerCase()) ? target.toLowerCase() : target);
   }

@@ -17,7 +17,7 @@ import {
 import type { Access } from "../../../shared/access/index.js";
 import { type MasterClient, ShardClient } from "../../../shared/client/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
 import { routeOf } from "../common/route.js";
@@ -108,7 +108,7 @@ function keyFields(key: Uint8Array): { readonly key: string | null; readonly key
 
 /** Escapes control characters, so that each pair is one line with one tab. */
 function shownText(bytes: Uint8Array): string {
-  return escaped(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes));
+  return escapeControlChars(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes));
 }
 
 const APPS = ["kv", "kv-disk"];
@@ -201,7 +201,7 @@ function extraOf({ verb }: KvCall, answer: { readonly value: number; readonly da
 }
 
 /** The value from the command line or from a file; `-` is standard input. Throws DL_ERR_INVALID_ARGUMENT. */
-export function givenValue({ verb, value, flags }: Pick<KvCall, "verb" | "value" | "flags">): Uint8Array {
+export function readValueArgument({ verb, value, flags }: Pick<KvCall, "verb" | "value" | "flags">): Uint8Array {
   if (verb === "delete") return kvBytes("");
   if ((value === undefined) === (flags.file === undefined)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${verb} needs a value, or --file PATH, and not both`);
@@ -216,7 +216,7 @@ export function givenValue({ verb, value, flags }: Pick<KvCall, "verb" | "value"
 
 function commandOf(call: KvCall): KvCommand {
   const { verb, key, flags } = call;
-  const value = givenValue(call);
+  const value = readValueArgument(call);
   const bytes = kvBytes(key);
   if (bytes.length > 0xffff)
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `the key is too long: ${bytes.length} bytes, at most 65535`);

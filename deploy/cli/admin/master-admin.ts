@@ -7,16 +7,16 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
 import type { Call } from "../common/call.js";
-import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./changes.js";
+import { type AdminRequestFlags, adminRequestOptions, isDryRun, printPlan, reportConfirmation } from "./changes.js";
 import { buildText } from "./show.js";
 
-export interface MasterOrderFlags extends OrderFlags {
+export interface MasterChangeFlags extends AdminRequestFlags {
   readonly wait?: boolean;
 }
 
 const POLL_MS = 500;
 
-export async function addMaster(call: Call, word: string, flags: MasterOrderFlags): Promise<void> {
+export async function addMaster(call: Call, word: string, flags: MasterChangeFlags): Promise<void> {
   const raftAddress = addressOf(word);
   await change(call, { action: "add", raftAddress, flags });
   if (flags.dryRun === true) return;
@@ -25,9 +25,9 @@ export async function addMaster(call: Call, word: string, flags: MasterOrderFlag
   if (flags.wait === true) await untilVoter(call, raftAddress);
 }
 
-export async function removeMaster(call: Call, word: string, flags: MasterOrderFlags): Promise<number> {
+export async function removeMaster(call: Call, word: string, flags: MasterChangeFlags): Promise<number> {
   await change(call, { action: "remove", raftAddress: addressOf(word), flags: confirmed(flags) });
-  return confirmedCode(call.output, flags);
+  return reportConfirmation(call.output, flags);
 }
 
 /**
@@ -38,7 +38,7 @@ export async function removeMaster(call: Call, word: string, flags: MasterOrderF
 export async function replaceMaster(
   call: Call,
   words: { readonly old: string; readonly next: string | undefined },
-  flags: MasterOrderFlags,
+  flags: MasterChangeFlags,
 ): Promise<number> {
   const old = addressOf(words.old);
   const next = addressOf(words.next ?? words.old);
@@ -49,7 +49,10 @@ export async function replaceMaster(
   if (next === old) {
     await change(call, remove);
     if (dry)
-      await tell(call.output, { dryRun: true, plan: [`${next} is added under a new id, without a vote at first`] });
+      await printPlan(call.output, {
+        dryRun: true,
+        plan: [`${next} is added under a new id, without a vote at first`],
+      });
     else await change(call, add);
     call.output.note(`then start it${howToStart(next)}`);
     if (!dry && flags.wait === true) await untilVoter(call, next);
@@ -59,7 +62,7 @@ export async function replaceMaster(
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
-      await tell(call.output, { dryRun: true, plan: [`once it is a voter, ${old} is removed permanently`] });
+      await printPlan(call.output, { dryRun: true, plan: [`once it is a voter, ${old} is removed permanently`] });
     }
     call.output.note(`start the new one${howToStart(next)}`);
     if (!dry) {
@@ -67,7 +70,7 @@ export async function replaceMaster(
       if (!removesFirst) await change(call, remove);
     }
   }
-  return confirmedCode(call.output, flags);
+  return reportConfirmation(call.output, flags);
 }
 
 /**
@@ -124,15 +127,15 @@ export async function showMasters({ output, admin }: Call): Promise<void> {
 interface Change {
   readonly action: string;
   readonly raftAddress: string;
-  readonly flags: OrderFlags;
+  readonly flags: AdminRequestFlags;
 }
 
 async function change({ output, admin }: Call, { action, raftAddress, flags }: Change): Promise<void> {
   const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](
     raftAddress,
-    orderOf(flags),
+    adminRequestOptions(flags),
   );
-  await tell(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
+  await printPlan(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
 }
 
 /**
@@ -157,7 +160,7 @@ async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: strin
   }
 }
 
-function confirmed(flags: MasterOrderFlags): OrderFlags {
+function confirmed(flags: MasterChangeFlags): AdminRequestFlags {
   return { ...flags, dryRun: isDryRun(flags) };
 }
 

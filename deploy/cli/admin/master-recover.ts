@@ -9,14 +9,14 @@ import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
 import { addressesOf } from "../../../shared/config/index.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./changes.js";
+import { type AdminRequestFlags, audit, isDryRun, printPlan, reportConfirmation } from "./changes.js";
 
-export interface RecoverFlags extends OrderFlags {
+export interface RecoverFlags extends AdminRequestFlags {
   readonly from?: string;
   readonly survivor?: boolean;
   readonly confirm?: boolean;
@@ -53,9 +53,9 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
     `master ${replicaId} at ${raftAddress} is made in ${values.data}, the only one, with lineage ${after.lineage}`,
     `it has the state of the backup from ${new Date(exportedAtMs).toISOString()} (index ${index})`,
   ];
-  await tell(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
+  await printPlan(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
-  return confirmedCode(output, flags);
+  return reportConfirmation(output, flags);
 }
 
 /** Returns an id above all master ids at the time of the backup, and probably above those assigned after it. */
@@ -74,11 +74,11 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
   const { replicaId, commit, lastIndex, lastTerm, uncommittedEntries, after, done } = report;
   const plan = [
     `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are removed permanently`,
-    `its log ends at index ${lastIndex}, term ${lastTerm}; the ${counted(uncommittedEntries, "entry", "entries")} after index ${commit} now ${uncommittedEntries === 1 ? "counts" : "count"} as committed`,
+    `its log ends at index ${lastIndex}, term ${lastTerm}; the ${pluralize(uncommittedEntries, "entry", "entries")} after index ${commit} now ${uncommittedEntries === 1 ? "counts" : "count"} as committed`,
   ];
-  await tell(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
+  await printPlan(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
-  return confirmedCode(output, flags);
+  return reportConfirmation(output, flags);
 }
 
 /**
@@ -90,10 +90,10 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
   const { deploymentId, lineage } = looked;
   const summary = { deploymentId, lineage };
   if (flags.dryRun === true) {
-    await tell(output, { ...summary, dryRun: true, plan: looked.plan });
+    await printPlan(output, { ...summary, dryRun: true, plan: looked.plan });
     return;
   }
-  if (!output.json) await tell(output, { ...summary, dryRun: true, plan: looked.plan });
+  if (!output.json) await printPlan(output, { ...summary, dryRun: true, plan: looked.plan });
   const typed =
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
   if (typed !== String(deploymentId)) throw invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);

@@ -12,15 +12,15 @@ import type { RecoveryPlan } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
 import { POLL_MS } from "../common/output.js";
 import { count } from "../common/words.js";
-import { audit, type OrderFlags, tell } from "./changes.js";
+import { type AdminRequestFlags, audit, printPlan } from "./changes.js";
 
-export interface RecoverShardFlags extends Omit<OrderFlags, "yes"> {
+export interface RecoverShardFlags extends Omit<AdminRequestFlags, "yes"> {
   readonly survivor?: string;
   readonly giveUp?: string;
   readonly out?: string;
@@ -50,7 +50,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   const shown = { ...looked, dryRun: true };
   if (flags.out !== undefined) await writePlan(flags.out, looked);
   const only = flags.dryRun === true || flags.out !== undefined || looked.shards.length === 0;
-  if (only || !output.json) await tell(output, shown);
+  if (only || !output.json) await printPlan(output, shown);
   if (!output.json) for (const { shardId, text } of shown.notNow) output.line(`not now: shard ${shardId}: ${text}`);
   if (only) {
     output.note(`nothing was changed; the plan's hash is ${looked.planHash}`);
@@ -64,7 +64,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
   await untilEnded(call, operations);
-  if (flags.wait === true) await untilWhole(call, new Set(operations.values()));
+  if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(operations.values()));
   if (output.json) output.object({ ...reply, dryRun: false });
 }
 
@@ -109,14 +109,14 @@ async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<numbe
   if (failed.length > 0) throw new OpError("DL_ERR_REJECTED", `not recovered: ${failed.join("; ")}`);
 }
 
-export async function untilWhole({ output, admin }: Call, shardIds: ReadonlySet<number>): Promise<void> {
+export async function waitUntilFullyReplicated({ output, admin }: Call, shardIds: ReadonlySet<number>): Promise<void> {
   let shown = -1;
   for (;;) {
     const shards = await admin.shards({ unhealthy: true });
     const left = shards.filter((s) => shardIds.has(s.shardId)).length;
     if (left !== shown)
       output.note(
-        `${shardIds.size - left} of ${counted(shardIds.size, "shard has", "shards have")} all their replicas`,
+        `${shardIds.size - left} of ${pluralize(shardIds.size, "shard has", "shards have")} all their replicas`,
       );
     if (left === 0) return;
     shown = left;

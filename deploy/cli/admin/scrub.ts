@@ -1,13 +1,13 @@
 /** `shard scrub`: starts a comparison of replica states and waits for its result. */
 import type { ScrubResult } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
 import { UNTIL_DONE } from "../common/output.js";
-import { audit, type OrderFlags } from "./changes.js";
+import { type AdminRequestFlags, audit } from "./changes.js";
 
-export interface ScrubFlags extends OrderFlags {
+export interface ScrubFlags extends AdminRequestFlags {
   readonly release?: boolean;
 }
 
@@ -24,7 +24,7 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
     ...audit(flags),
     ...UNTIL_DONE,
     onProgress({ checked, total }) {
-      if (checked !== shown && !output.json) output.line(`${checked} of ${counted(total, "shard")} processed`);
+      if (checked !== shown && !output.json) output.line(`${checked} of ${pluralize(total, "shard")} processed`);
       shown = checked;
     },
   });
@@ -55,15 +55,15 @@ export function scrubSummary({
     !whole && "the scrub was interrupted",
     bad === 0
       ? "no damage or differences reported"
-      : `${bad} of ${counted(total, "shard has", "shards have")} damaged or differing replicas`,
-    equal > 0 && `${equal} of ${counted(total, "shard is", "shards are")} equal on all replicas`,
+      : `${bad} of ${pluralize(total, "shard has", "shards have")} damaged or differing replicas`,
+    equal > 0 && `${equal} of ${pluralize(total, "shard is", "shards are")} equal on all replicas`,
     rest > 0 &&
-      `${rest} of ${counted(total, "shard was", "shards were")} not fully compared${whole ? " (see above)" : ""}`,
+      `${rest} of ${pluralize(total, "shard was", "shards were")} not fully compared${whole ? " (see above)" : ""}`,
   ];
   return parts.filter(Boolean).join("; ");
 }
 
-async function release({ output, admin }: Call, words: readonly string[], flags: OrderFlags): Promise<number> {
+async function release({ output, admin }: Call, words: readonly string[], flags: AdminRequestFlags): Promise<number> {
   if (words.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--release needs shards: name them");
   for (const shardId of await Promise.all(words.map((word) => admin.shardId(word)))) {
     const replicaIds = await admin.releaseQuarantine(String(shardId), audit(flags));

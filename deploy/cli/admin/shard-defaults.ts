@@ -3,9 +3,9 @@
 import type { Command } from "commander";
 import type { Call } from "../common/call.js";
 import { type MemberFlags, membersOfFlags } from "../common/words.js";
-import { type OrderFlags, orderOf } from "./changes.js";
+import { type AdminRequestFlags, adminRequestOptions } from "./changes.js";
 
-export interface DefaultsFlags extends MemberFlags, OrderFlags {
+export interface DefaultsFlags extends MemberFlags, AdminRequestFlags {
   readonly reset?: boolean;
 }
 
@@ -23,7 +23,10 @@ export function withMemberFlags(command: Command): Command {
 }
 
 export async function changeDefaults({ output, admin }: Call, flags: DefaultsFlags): Promise<void> {
-  const now = await admin.setShardDefaults(membersOfFlags(flags), { reset: flags.reset === true, ...orderOf(flags) });
+  const now = await admin.setShardDefaults(membersOfFlags(flags), {
+    reset: flags.reset === true,
+    ...adminRequestOptions(flags),
+  });
   const { voters, nonVoters: nonVotings, witnesses, place: placement } = now;
   const row = [voters, nonVotings, witnesses, placement.join(" ") || "-"];
   if (output.json) output.object({ voters, nonVotings, witnesses, placement });

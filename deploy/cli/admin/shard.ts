@@ -2,13 +2,13 @@
 
 import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { bytesText, copyText } from "../../../shared/text/size-text.js";
+import { bytesText, transferProgressText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
 import { type HostNames, hostNames } from "../common/host-names.js";
 import { type Cell, type Output, stateCell } from "../common/output.js";
 import { routeOf } from "../common/route.js";
 import { count, given, type MemberFlags, membersOfFlags } from "../common/words.js";
-import { untilCreated, type WaitFlags, waits } from "./creation-wait.js";
+import { shouldWait, untilCreated, type WaitFlags } from "./creation-wait.js";
 
 export interface CreateFlags extends MemberFlags, WaitFlags {
   readonly app: string;
@@ -32,7 +32,7 @@ export async function createShard(output: Output, admin: MasterClient, flags: Cr
     output.line(`${created ? "created" : "known already:"} shard${shardIds.length > 1 ? "s" : ""} ${ids}`);
     for (const line of plan) output.note(line);
   }
-  if (!waits(output, flags)) return;
+  if (!shouldWait(output, flags)) return;
   const made = new Set(shardIds);
   await untilCreated({ output, admin }, async () =>
     (await admin.shards({ unhealthy: true })).filter(({ shardId }) => made.has(shardId)),
@@ -140,7 +140,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
         r.applied,
         r.running ? "yes" : "no",
         r.fault,
-        ...(copies ? [isCopied(r) ? copyText(r.copiedBytes, r.copyBytes, r.copyLeftMs) : ""] : []),
+        ...(copies ? [isCopied(r) ? transferProgressText(r.copiedBytes, r.copyBytes, r.copyLeftMs) : ""] : []),
       ];
     }),
   );

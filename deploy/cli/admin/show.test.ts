@@ -6,7 +6,7 @@ import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
 import type { Call } from "../common/call.js";
 import { Output } from "../common/output.js";
-import { showProtection } from "../common/protection.js";
+import { printBackupAndAccessStatus } from "../common/protection.js";
 import { removeHosts } from "./changes.js";
 import { listShards, showShard } from "./shard.js";
 import { type HostListFlags, showHosts, showStatus, signaturesText } from "./show.js";
@@ -155,7 +155,7 @@ test("status says once that the scheduler is paused, and keeps the operator's re
 
 test("status has a line for each warning about access", async () => {
   const output = new Printed();
-  await showProtection(output, { accessNotes: ["master 1: tokens\n"] });
+  await printBackupAndAccessStatus(output, { accessNotes: ["master 1: tokens\n"] });
   assert.deepEqual(output.lines, ["access     master 1: tokens\\n"]);
 });
 

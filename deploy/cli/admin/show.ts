@@ -3,15 +3,15 @@
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { hostNames, namesOf } from "../common/host-names.js";
 import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
 import { type Output, stateCell, UNTIL_DONE } from "../common/output.js";
-import { showProtection } from "../common/protection.js";
+import { printBackupAndAccessStatus } from "../common/protection.js";
 import { given } from "../common/words.js";
 
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
@@ -62,7 +62,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   for (const note of networkNotes) output.line(`network    ${output.paint("yellow", output.named(note))}`);
   for (const keyspace of status.keyspaces) showObjects(output, keyspace);
   output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
-  await showProtection(output, status);
+  await printBackupAndAccessStatus(output, status);
   output.line("");
   output.table(
     ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "VERSION"],
@@ -80,11 +80,11 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
 function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][number]): void {
   const { name, shards, shardsReported, objects, problems } = keyspace;
   const gap =
-    shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${counted(shards, "shard")}` : "";
+    shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${pluralize(shards, "shard")}` : "";
   // The shards of a custom state machine report no objects, and "0 objects" would read like a loss of data.
-  if (shardsReported === 0) output.line(`keyspace   ${name} has ${counted(shards, "shard")}; no figures on objects`);
+  if (shardsReported === 0) output.line(`keyspace   ${name} has ${pluralize(shards, "shard")}; no figures on objects`);
   else output.line(`objects    ${objects} in keyspace ${name}${gap}`);
-  for (const problem of problems) output.line(`           ${output.paint("yellow", escaped(problem))}`);
+  for (const problem of problems) output.line(`           ${output.paint("yellow", escapeControlChars(problem))}`);
   if (problems.length > 0)
     output.line(`           see: drumline object errors ${name}, drumline object status ${name}`);
 }
@@ -161,7 +161,7 @@ function wantedText(h: HostWanted): string {
   if (h.wanted !== "draining") return h.wanted === "none" ? "" : h.wanted;
   if (h.members === 0) return "drained, may be removed";
   const time = h.drainRemainingMs === 0 ? "" : `, about ${ageText(h.drainRemainingMs)} more`;
-  return `draining, ${h.members} of ${counted(h.drainedFrom, "member")} left${time}`;
+  return `draining, ${h.members} of ${pluralize(h.drainedFrom, "member")} left${time}`;
 }
 
 export interface OperationFlags {
@@ -284,7 +284,7 @@ export async function showPlan(output: Output, admin: MasterClient, flags: PlanF
   const { actions, notDone, shards, healthyShards } = plan;
   for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
   output.line(
-    `${counted(healthyShards, "shard is", "shards are")} healthy, ${counted(shards.length, "has", "have")} problems or changes in progress`,
+    `${pluralize(healthyShards, "shard is", "shards are")} healthy, ${pluralize(shards.length, "has", "have")} problems or changes in progress`,
   );
   if (shards.length > 0) {
     output.line("");

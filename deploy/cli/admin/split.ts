@@ -1,13 +1,13 @@
 /** `shard split`, and the helpers with which the `keyspace` commands show splits and wait for them. */
 import type { ManagedKeyspace } from "../../../shared/client/index.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { UNTIL_DONE } from "../common/output.js";
-import { Waiting } from "../common/waiting.js";
-import { type OrderFlags, orderOf, tell } from "./changes.js";
+import { WaitReporter } from "../common/waiting.js";
+import { type AdminRequestFlags, adminRequestOptions, printPlan } from "./changes.js";
 import { waitForOperation } from "./show.js";
 
-export interface SplitFlags extends OrderFlags {
+export interface SplitFlags extends AdminRequestFlags {
   readonly allowPause?: boolean;
   readonly wait?: boolean;
 }
@@ -19,18 +19,18 @@ export async function splitShard(
   flags: SplitFlags,
 ): Promise<number | undefined> {
   const dryRun = flags.dryRun === true;
-  const split = await admin.splitShard(shard, { allowPause: flags.allowPause === true, ...orderOf(flags) });
-  await tell(output, { ...split, dryRun });
+  const split = await admin.splitShard(shard, { allowPause: flags.allowPause === true, ...adminRequestOptions(flags) });
+  await printPlan(output, { ...split, dryRun });
   if (dryRun) return undefined;
   if (flags.wait === true) return await waitForOperation(output, admin, String(split.operationId));
   output.note(`drumline op wait ${split.operationId} waits for it to finish`);
   return undefined;
 }
 
-export async function untilGrown({ output, admin }: Pick<Call, "output" | "admin">, name: string) {
-  const waiting = new Waiting(output);
+export async function waitForKeyspaceSplits({ output, admin }: Pick<Call, "output" | "admin">, name: string) {
+  const waiting = new WaitReporter(output);
   const onProgress = ({ shards, growth }: ManagedKeyspace): void => {
-    if (growth !== undefined) waiting.progress(`${counted(shards.length, "shard")}; ${growth}`);
+    if (growth !== undefined) waiting.progress(`${pluralize(shards.length, "shard")}; ${growth}`);
   };
   // Do not fail fast: the next leading master continues the splits.
   return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
@@ -40,7 +40,7 @@ export function growthLines({ wantedShards, shards, retiredShards, growth }: Man
   return [
     ...(wantedShards === "auto" ? ["the masters choose the number of shards"] : []),
     ...(typeof wantedShards === "number" && wantedShards > shards.length
-      ? [`it grows to ${counted(wantedShards, "shard")}`]
+      ? [`it grows to ${pluralize(wantedShards, "shard")}`]
       : []),
     ...(growth === undefined ? [] : [growth]),
     ...(retiredShards === undefined ? [] : [`retired by splits: shards ${retiredShards.join(", ")}`]),

@@ -3,12 +3,12 @@ import { existsSync } from "node:fs";
 import * as path from "node:path";
 import type { BackupProgress, ListedBackup } from "../../../shared/client/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { type Output, stateCell } from "../common/output.js";
-import { Waiting } from "../common/waiting.js";
+import { WaitReporter } from "../common/waiting.js";
 import { count } from "../common/words.js";
 
 export interface BackupFlags {
@@ -32,7 +32,7 @@ export async function createBackup(call: Call, flags: BackupFlags): Promise<numb
   if (flags.wait) return await waitForBackup(call, begun.id);
   const { id, directory } = begun;
   if (output.json) output.object({ id, directory, running: true });
-  else output.line(escaped(`backup ${id} goes to ${directory}; follow it with drumline backup wait ${id}`));
+  else output.line(escapeControlChars(`backup ${id} goes to ${directory}; follow it with drumline backup wait ${id}`));
   return EXIT.ok;
 }
 
@@ -41,8 +41,8 @@ export async function waitForBackup({ output, admin }: Call, id: string): Promis
 }
 
 function progressOn(output: Output): (progress: Pick<BackupProgress, "id" | "done" | "total">) => void {
-  const waiting = new Waiting(output);
-  return ({ id, done, total }) => waiting.progress(`backup ${id}: ${done} of ${counted(total, "shard")}`);
+  const waiting = new WaitReporter(output);
+  return ({ id, done, total }) => waiting.progress(`backup ${id}: ${done} of ${pluralize(total, "shard")}`);
 }
 
 function report(output: Output, { id, directory, entries, failed, pruned, warnings }: BackupProgress): number {
@@ -50,9 +50,12 @@ function report(output: Output, { id, directory, entries, failed, pruned, warnin
   else {
     const saved = entries.length - failed;
     output.line(
-      escaped(`${saved} of ${counted(entries.length, "shard is", "shards are")} in ${directory}, and can be restored`),
+      escapeControlChars(
+        `${saved} of ${pluralize(entries.length, "shard is", "shards are")} in ${directory}, and can be restored`,
+      ),
     );
-    for (const e of entries) if (e.error) output.line(output.paint("red", escaped(`shard ${e.shardId}: ${e.error}`)));
+    for (const e of entries)
+      if (e.error) output.line(output.paint("red", escapeControlChars(`shard ${e.shardId}: ${e.error}`)));
     for (const warning of warnings) output.line(output.paint("yellow", `warning: ${warning}`));
     for (const run of pruned) output.line(`removed ${run}`);
   }
@@ -87,7 +90,7 @@ export async function listBackups(call: Call, directory: string | undefined): Pr
 
 async function backupsOfMasters({ admin, output }: Call, directory = ""): Promise<readonly ListedBackup[]> {
   const { backups, unanswered } = await admin.backups.listWithGaps(directory);
-  for (const text of unanswered) output.note(`warning: ${escaped(text)}`);
+  for (const text of unanswered) output.note(`warning: ${escapeControlChars(text)}`);
   return backups;
 }
 
@@ -98,9 +101,9 @@ async function backupsIn(call: Call, directory: string | undefined): Promise<rea
     if (path.isAbsolute(directory)) return await backupsOfMasters(call, directory);
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory ${JSON.stringify(directory)} is not found`);
   }
-  const { listRuns } = await import("../../../master/backup/index.js");
+  const { listStoredBackups } = await import("../../../master/backup/index.js");
   const { createRealFiles } = await import("../../../shared/files/real-files.js");
-  return await listRuns(createRealFiles(), path.resolve(directory)).catch((error: unknown) => {
+  return await listStoredBackups(createRealFiles(), path.resolve(directory)).catch((error: unknown) => {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} cannot be read: ${errorText(error)}`);
   });
 }

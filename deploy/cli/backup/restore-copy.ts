@@ -8,20 +8,20 @@
  */
 
 import { createHash } from "node:crypto";
-import { type MasterView, retirementOf, type ShardSpec } from "../../../master/db/index.js";
-import { copiedPayload, indexOfPayload } from "../../../nodehost/backups.js";
-import type { CopyOrder, CopyShard } from "../../../shared/client/masters/master-backups.js";
+import { findRetiringSplit, type MasterView, type ShardSpec } from "../../../master/db/index.js";
+import { indexOfPayload, rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
+import type { KeyspaceRestoreRequest, RestoringShard } from "../../../shared/client/masters/master-backups.js";
 import { firstSlotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
-import { REPEATED_IDS } from "../../../shared/objects/message.js";
-import { counted } from "../../../shared/text/count.js";
+import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { appWith, storageOf } from "../../../shared/types/storage.js";
-import { audit, confirmedCode, type OrderFlags, tell } from "../admin/changes.js";
+import { appNameForStorage, storageOf } from "../../../shared/types/storage.js";
+import { type AdminRequestFlags, audit, printPlan, reportConfirmation } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
-import { Waiting } from "../common/waiting.js";
+import { escapeControlChars } from "../common/escape.js";
+import { WaitReporter } from "../common/waiting.js";
 import { type MemberFlags, membersOfFlags } from "../common/words.js";
 import { upload } from "./restore-upload.js";
 import { keyspaceIn, StoredBackup } from "./stored.js";
@@ -33,7 +33,7 @@ const IMPORT_MS = 3_600_000;
  */
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
-export interface CopyFlags extends OrderFlags, MemberFlags {
+export interface CopyFlags extends AdminRequestFlags, MemberFlags {
   readonly from: string;
   readonly keyspace?: string;
   readonly shard?: string;
@@ -42,7 +42,7 @@ export interface CopyFlags extends OrderFlags, MemberFlags {
 }
 
 /** The keyspace or shard in a backup that is to be restored. */
-export interface Original {
+export interface RestoreOriginal {
   /** For example "keyspace main". */
   readonly what: string;
   readonly spec: ShardSpec;
@@ -53,10 +53,10 @@ export interface Original {
 }
 
 /** A prepared restore of one keyspace or shard. Its exports have been verified. */
-export interface Copy {
+export interface PreparedRestore {
   readonly backup: StoredBackup;
-  readonly original: Original;
-  readonly order: CopyOrder;
+  readonly original: RestoreOriginal;
+  readonly order: KeyspaceRestoreRequest;
   readonly holdsObjects: boolean;
   readonly exportedAtMs: number;
 }
@@ -69,25 +69,32 @@ export async function restoreAs(call: Call, name: string, flags: CopyFlags): Pro
   const masters = await backup.masters();
   const copy = await prepareCopy(backup, originalOf(backup, masters, flags), name, flags);
   await checkRanges(call, copy);
-  const plan = [planLine(copy), ...cautions(copy, masters)];
+  const plan = [describeRestore(copy), ...cautions(copy, masters)];
   if (flags.dryRun === true) {
     await admin.backups.restoreCopy(copy.order, { dryRun: true, ...audit(flags) });
-    await tell(output, { name, dryRun: true, plan: plan.map(escaped) });
-    return confirmedCode(output, flags);
+    await printPlan(output, { name, dryRun: true, plan: plan.map(escapeControlChars) });
+    return reportConfirmation(output, flags);
   }
-  const shardIds = await fill(call, copy, { ...audit(flags), finish: true });
+  const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
   const shards = shardIds.map((shardId, at) => ({ shardId, from: copy.original.shardIds[at] }));
   const { isKeyspace } = copy.order;
   if (isKeyspace) plan.push(`drumline keyspace promote ${name} --as <name> puts it in the place of a deleted keyspace`);
   else plan.push(`its id is ${shardIds[0]}`);
-  await tell(output, { name, isKeyspace, shards, paused: copy.holdsObjects, dryRun: false, plan: plan.map(escaped) });
+  await printPlan(output, {
+    name,
+    isKeyspace,
+    shards,
+    paused: copy.holdsObjects,
+    dryRun: false,
+    plan: plan.map(escapeControlChars),
+  });
   return 0;
 }
 
-function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: CopyFlags): Original {
+function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: CopyFlags): RestoreOriginal {
   if (shard !== undefined) {
     const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
-    const children = record && retirementOf(masters, record.shardId)?.children.map(({ shardId }) => shardId);
+    const children = record && findRetiringSplit(masters, record.shardId)?.children.map(({ shardId }) => shardId);
     if (children !== undefined) {
       const what = `shard ${shard} was split before the backup, and has no objects: name ${children.join(" or ")}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
@@ -99,14 +106,20 @@ function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard
   throw new OpError("DL_ERR_INVALID_ARGUMENT", "--as needs --keyspace or --shard, which names the part of the backup");
 }
 
-export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name: string): Original {
+export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name: string): RestoreOriginal {
   const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
   const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
   const areEqual = firstSlots.every((slot, at) => slot === firstSlotOf(at, ranges.length));
   return { what: `keyspace ${name}`, spec, shardIds, ...(!areEqual && { firstSlots }), isKeyspace: true };
 }
 
-export function shardOriginal({ shardId, spec }: { readonly shardId: ShardId; readonly spec: ShardSpec }): Original {
+export function shardOriginal({
+  shardId,
+  spec,
+}: {
+  readonly shardId: ShardId;
+  readonly spec: ShardSpec;
+}): RestoreOriginal {
   return { what: `shard ${shardId}`, spec, shardIds: [shardId], isKeyspace: false };
 }
 
@@ -116,10 +129,10 @@ export function shardOriginal({ shardId, spec }: { readonly shardId: ShardId; re
  */
 export async function prepareCopy(
   backup: StoredBackup,
-  original: Original,
+  original: RestoreOriginal,
   name: string,
   flags: CopyFlags,
-): Promise<Copy> {
+): Promise<PreparedRestore> {
   const { spec, shardIds, what } = original;
   const descriptions = [];
   for (const shardId of shardIds) descriptions.push((await backup.verify(shardId)).description);
@@ -128,7 +141,7 @@ export async function prepareCopy(
   const identity = descriptions.map((d) => [d.deploymentId, d.shardId, d.index, d.term, d.exportedAtMs]);
   const digest = createHash("sha256").update(JSON.stringify(identity)).digest("hex").slice(0, 16);
   const given = membersOfFlags(flags);
-  const order: CopyOrder = {
+  const order: KeyspaceRestoreRequest = {
     name,
     source: `${what} of ${new Date(exportedAtMs).toISOString()} (${digest})`,
     app: appOf(spec.app, holdsObjects, flags),
@@ -148,7 +161,7 @@ export async function prepareCopy(
  * Throws DL_ERR_VERSION if the original keyspace has unequal slot ranges, and the feature level is too low to restore
  * them.
  */
-export async function checkRanges({ admin }: Call, { original }: Copy): Promise<void> {
+export async function checkRanges({ admin }: Call, { original }: PreparedRestore): Promise<void> {
   if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
   const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.beginSplit)} or later`;
   throw new OpError("DL_ERR_VERSION", `${original.what} has unequal ranges, which a copy keeps only if ${needed}`);
@@ -160,31 +173,32 @@ export async function checkRanges({ admin }: Call, { original }: Copy): Promise<
  * shard, and is ignored for them with --everything.
  */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: CopyFlags): string {
-  if (holdsObjects) return appWith(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
+  if (holdsObjects) return appNameForStorage(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
   if (storage === undefined || shard === undefined) return app;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);
 }
 
-export function planLine({ original, order, exportedAtMs }: Copy): string {
+export function describeRestore({ original, order, exportedAtMs }: PreparedRestore): string {
   const copy = `${order.isKeyspace ? "keyspace" : "shard"} ${order.name}`;
   const size = `${order.shards} ${order.shards === 1 ? "shard" : "shards"} of app ${order.app}, voters: ${order.voters}`;
   return `${copy} has the state of ${original.what} at ${new Date(exportedAtMs).toISOString()}: ${size}`;
 }
 
-function cautions(copy: Copy, masters: MasterView): string[] {
+function cautions(copy: PreparedRestore, masters: MasterView): string[] {
   const { original, order, holdsObjects } = copy;
   if (!holdsObjects) return [];
   const paused = `its alarms and messages are paused; drumline keyspace resume ${order.name} lets them run`;
   const hasIt = ({ shardId }: { readonly shardId: ShardId }): boolean => original.shardIds.includes(shardId);
   const whole = [...masters.keyspaces.values()].find(({ ranges }) => ranges.some(hasIt));
-  if (whole === undefined || whole.ranges.length === order.shards) return [paused, REPEATED_IDS, ...momentLines(copy)];
+  if (whole === undefined || whole.ranges.length === order.shards)
+    return [paused, REPEATED_EFFECT_IDS_WARNING, ...inconsistencyWarnings(copy)];
   return [
     paused,
     `it lacks the objects of the other shards of ${whole.name}: a message to such an object would create it here`,
   ];
 }
 
-export function momentLines({ backup, original, order, holdsObjects }: Copy): string[] {
+export function inconsistencyWarnings({ backup, original, order, holdsObjects }: PreparedRestore): string[] {
   if (!holdsObjects || order.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
     return [];
   return [
@@ -196,8 +210,12 @@ export function momentLines({ backup, original, order, holdsObjects }: Copy): st
  * Uploads the exports that the restore still lacks, and resolves to the new shard ids when all shards have all their
  * voters.
  */
-export async function fill(call: Call, copy: Copy, options: { reason: string; finish: boolean }): Promise<ShardId[]> {
-  const waiting = new Waiting(call.output);
+export async function uploadAndAwaitRestore(
+  call: Call,
+  copy: PreparedRestore,
+  options: { reason: string; finish: boolean },
+): Promise<ShardId[]> {
+  const waiting = new WaitReporter(call.output);
   const sent = new Set<ShardId>();
   for (;;) {
     const { shards } = await call.admin.backups.restoreCopy(copy.order, options);
@@ -206,7 +224,7 @@ export async function fill(call: Call, copy: Copy, options: { reason: string; fi
     const lacking = shards.filter(({ shardId, hasData }) => !hasData && !sent.has(shardId));
     for (const [at, shard] of lacking.entries()) {
       waiting.progress(
-        `${copy.order.name}: ${shards.length - lacking.length + at} of ${counted(shards.length, "shard is", "shards are")} sent`,
+        `${copy.order.name}: ${shards.length - lacking.length + at} of ${pluralize(shards.length, "shard is", "shards are")} sent`,
       );
       await send(call, copy, shards, shard);
       sent.add(shard.shardId);
@@ -222,7 +240,7 @@ export async function fill(call: Call, copy: Copy, options: { reason: string; fi
  * Returns the snapshot fields that change if objects are restored into the other storage kind, or undefined if the
  * storage stays. Disk and memory storage have the same payload, so only the snapshot's metadata changes.
  */
-async function movedOf({ backup, original, order, holdsObjects }: Copy, from: ShardId) {
+async function movedOf({ backup, original, order, holdsObjects }: PreparedRestore, from: ShardId) {
   const storage = storageOf(order.app);
   if (!holdsObjects || storage === storageOf(original.spec.app)) return undefined;
   if (storage === "memory") return { kind: "concurrent", disk: undefined } as const;
@@ -230,7 +248,12 @@ async function movedOf({ backup, original, order, holdsObjects }: Copy, from: Sh
   return { kind: "onDisk", disk: { machineIndex, shrunk: false } } as const;
 }
 
-async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: CopyShard): Promise<void> {
+async function send(
+  call: Call,
+  copy: PreparedRestore,
+  all: readonly RestoringShard[],
+  shard: RestoringShard,
+): Promise<void> {
   const { backup, original, holdsObjects } = copy;
   const { shardId, replicaId, dataSetId, apiAddress } = shard;
   const { app } = copy.order;
@@ -240,7 +263,8 @@ async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: Co
   const membership = { ...NO_MEMBERS, removed: new Set<number>() };
   const moved = await movedOf(copy, from);
   const header = { shardId, replicaId, membership, ...(moved && { disk: moved.disk }) };
-  const payload = (bytes: AsyncIterable<Uint8Array>) => (holdsObjects ? copiedPayload(bytes, shardIds) : bytes);
+  const payload = (bytes: AsyncIterable<Uint8Array>) =>
+    holdsObjects ? rewriteSnapshotForRestore(bytes, shardIds) : bytes;
   const { description } = await backup.verify(from);
   // Clear `isNonVoting`, because the export may come from a non-voting replica.
   const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });

@@ -5,34 +5,34 @@
  */
 
 import { checkNotSplitSince } from "../../../master/backup/index.js";
-import { isRestoring, type MasterView, retirementOf, slotsByShard } from "../../../master/db/index.js";
+import { findRetiringSplit, isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
-import { REPEATED_IDS } from "../../../shared/objects/message.js";
-import { counted } from "../../../shared/text/count.js";
+import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { audit, confirmedCode, isDryRun, tell } from "../admin/changes.js";
+import { audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { withKeyspace } from "../common/objects.js";
-import { Waiting } from "../common/waiting.js";
+import { WaitReporter } from "../common/waiting.js";
 import { membersOfFlags } from "../common/words.js";
 import {
-  type Copy,
   type CopyFlags,
   checkRanges,
-  fill,
+  describeRestore,
+  inconsistencyWarnings,
   keyspaceOriginal,
-  momentLines,
-  planLine,
+  type PreparedRestore,
   prepareCopy,
   shardOriginal,
+  uploadAndAwaitRestore,
 } from "./restore-copy.js";
-import { childrenNow, restoreLost, verifyLost } from "./restore-lost.js";
-import { damaged, StoredBackup } from "./stored.js";
+import { restoreLost, splitChildrenByParent, verifyLostShardExport } from "./restore-lost.js";
+import { backupDamagedError, StoredBackup } from "./stored.js";
 
 /** The restore of a shard counts as failed after this many requests. */
 const ORDERS_MAX = 3;
@@ -45,8 +45,8 @@ export async function restoreEverything(call: Call, flags: CopyFlags): Promise<n
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, flags.force === true);
   const masters = await backup.masters();
-  if (backup.manifest?.mastersOnly === true) throw damaged(`backup ${backup.directory} has only shard 0`);
-  const waiting = new Waiting(output);
+  if (backup.manifest?.mastersOnly === true) throw backupDamagedError(`backup ${backup.directory} has only shard 0`);
+  const waiting = new WaitReporter(output);
   const [status, unhealthy] = await until(waiting, isDryRun(flags) ? [] : NO_MASTER, "a leading master", async () => {
     const shards = await admin.shards({ unhealthy: true });
     return [await admin.detailed.status(), shards] as const;
@@ -77,11 +77,16 @@ interface Restoring {
   readonly backup: StoredBackup;
   readonly masters: MasterView;
   readonly flags: CopyFlags;
-  readonly waiting: Waiting;
+  readonly waiting: WaitReporter;
 }
 
 /** Repeats a step while it fails with one of these codes. */
-async function until<T>(waiting: Waiting, codes: readonly string[], what: string, step: () => Promise<T>): Promise<T> {
+async function until<T>(
+  waiting: WaitReporter,
+  codes: readonly string[],
+  what: string,
+  step: () => Promise<T>,
+): Promise<T> {
   for (;;) {
     try {
       return await step();
@@ -101,7 +106,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
       "these masters know the shards, so app, storage and members stay as they are",
     );
   }
-  const children = await childrenNow(call);
+  const children = await splitChildrenByParent(call);
   for (const { shardId, state } of await admin.shards({ unhealthy: true })) {
     if (state === "unavailable" && flags.force !== true) checkNotSplitSince(shardId, children, backup.manifest);
   }
@@ -109,11 +114,11 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const plan = [
     ...(silent.length === 0 ? [] : [`silent hosts count as lost: ${silent.map((h) => h.hostId).join(", ")}`]),
-    `shards of which no host has data return to the state of ${escaped(backup.directory)}; later writes are lost`,
-    REPEATED_IDS,
+    `shards of which no host has data return to the state of ${escapeControlChars(backup.directory)}; later writes are lost`,
+    REPEATED_EFFECT_IDS_WARNING,
   ];
-  await tell(output, { dryRun: isDryRun(flags), plan });
-  if (isDryRun(flags)) return confirmedCode(output, flags);
+  await printPlan(output, { dryRun: isDryRun(flags), plan });
+  if (isDryRun(flags)) return reportConfirmation(output, flags);
   const orders = new Map<ShardId, number>();
   for (;;) {
     const reason = await until(waiting, NO_MASTER, "the masters", async () => {
@@ -123,7 +128,7 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
     await waiting.pause(reason);
   }
   if (output.json) output.object({ event: "restored", shardIds: [...orders.keys()] });
-  else output.line(`${counted(orders.size, "shard is", "shards are")} restored, and all shards have their replicas`);
+  else output.line(`${pluralize(orders.size, "shard is", "shards are")} restored, and all shards have their replicas`);
   return orders.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
 }
 
@@ -137,7 +142,7 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
   const lost = silent.filter(({ state }) => state === "down" || state === "disconnected").map(({ hostId }) => hostId);
   if (lost.length > 0) await admin.acknowledgeLoss(lost, audit(flags));
   if (lost.length < silent.length) {
-    return `${counted(silent.length - lost.length, "old host")} to count as lost, after ${ageText(status.downAfterMs)} of silence`;
+    return `${pluralize(silent.length - lost.length, "old host")} to count as lost, after ${ageText(status.downAfterMs)} of silence`;
   }
   if (!hosts.some(({ state }) => state === "up")) return "new hosts: start them with empty directories";
   const { deploymentId, lineage } = status;
@@ -169,12 +174,12 @@ async function settleShards(
   }
   // Fail if none of the remaining shards can be restored. Otherwise the command would wait forever for a shard that the
   // backup lacks.
-  const children = await childrenNow(call);
+  const children = await splitChildrenByParent(call);
   const problems = await Promise.all(
     left.map(
       ({ shardId, state }) =>
         state === "unavailable" &&
-        verifyLost(backup, children, shardId).then(
+        verifyLostShardExport(backup, children, shardId).then(
           () => false,
           (e) => e,
         ),
@@ -183,7 +188,7 @@ async function settleShards(
   const first = left[problems.indexOf(false)];
   if (first === undefined) throw problems[0];
   const why = notNow.find(({ shardId }) => shardId === first.shardId)?.text ?? first.reason;
-  return `${counted(left.length, "shard")}; shard ${first.shardId} is ${first.state}: ${why}`;
+  return `${pluralize(left.length, "shard")}; shard ${first.shardId} is ${first.state}: ${why}`;
 }
 
 async function asCopies(restoring: Restoring): Promise<number> {
@@ -191,7 +196,7 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const { output, admin } = call;
   const copies = await allCopies(restoring);
   if (copies.length === 0) throw new OpError("DL_ERR_REJECTED", `backup ${restoring.backup.directory} has no shards`);
-  const replaced = new Set<Copy>();
+  const replaced = new Set<PreparedRestore>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
     // If an empty keyspace still has the name, the dry run uses a random name to check whether the restored keyspace
@@ -203,21 +208,24 @@ async function asCopies(restoring: Restoring): Promise<number> {
     await until(waiting, retryOn, `hosts for ${copy.order.name}, or another --voters`, look);
   }
   const plan = copies.flatMap((copy) => [
-    `${planLine(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,
-    ...momentLines(copy),
+    `${describeRestore(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,
+    ...inconsistencyWarnings(copy),
   ]);
-  plan.push("all shards get new ids; alarms and messages run, also those that have run since the backup", REPEATED_IDS);
-  await tell(output, { dryRun: isDryRun(flags), plan: plan.map(escaped) });
-  if (isDryRun(flags)) return confirmedCode(output, flags);
+  plan.push(
+    "all shards get new ids; alarms and messages run, also those that have run since the backup",
+    REPEATED_EFFECT_IDS_WARNING,
+  );
+  await printPlan(output, { dryRun: isDryRun(flags), plan: plan.map(escapeControlChars) });
+  if (isDryRun(flags)) return reportConfirmation(output, flags);
   for (const copy of copies) {
     const isInTheWay = replaced.has(copy) && (await isEmptyKeyspace(call, copy));
     if (isInTheWay) await admin.deleteKeyspace(copy.order.name, { deleteShards: true, ...audit(flags) });
-    await fill(call, copy, { ...audit(flags), finish: false });
+    await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
   }
   // Repeating the command can only continue unfinished restores. So no restore is finished before all have their data.
   for (const copy of copies) {
     const { name } = copy.order;
-    const shardIds = await fill(call, copy, { ...audit(flags), finish: true });
+    const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
     if (wasOrdinary) await admin.backups.promote(name, name, audit(flags));
     if (wasOrdinary && masters.keyspaces.get(name)?.growth?.wanted === "auto")
@@ -228,16 +236,16 @@ async function asCopies(restoring: Restoring): Promise<number> {
   return EXIT.ok;
 }
 
-async function allCopies({ backup, masters, flags }: Restoring): Promise<Copy[]> {
+async function allCopies({ backup, masters, flags }: Restoring): Promise<PreparedRestore[]> {
   const inKeyspaces = slotsByShard(masters.keyspaces);
-  const copies: Copy[] = [];
+  const copies: PreparedRestore[] = [];
   for (const { name, ranges } of masters.keyspaces.values()) {
     if (isRestoring(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
     copies.push(await prepareCopy(backup, keyspaceOriginal(backup, masters, name), name, flags));
   }
   for (const shard of masters.shards.values()) {
     if (shard.tombstone || isRestoring(shard) || inKeyspaces.has(shard.shardId)) continue;
-    if (retirementOf(masters, shard.shardId) !== undefined) continue;
+    if (findRetiringSplit(masters, shard.shardId) !== undefined) continue;
     copies.push(await prepareCopy(backup, shardOriginal(shard), shard.spec.name || `shard-${shard.shardId}`, flags));
   }
   return copies;
@@ -247,7 +255,7 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Copy[]>
  * True if a keyspace with the name to restore exists and is empty. `drumline serve` creates such a keyspace at its
  * first start, and it may be deleted if nobody has used it.
  */
-async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: Copy): Promise<boolean> {
+async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
   if (existing === undefined || existing.copy !== undefined) return false;
   const shards = holdsObjects ? await withKeyspace(call, name, (client) => client.status()) : undefined;

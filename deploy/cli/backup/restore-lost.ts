@@ -3,10 +3,10 @@
  * masters complete them.
  */
 import { checkNotSplitSince } from "../../../master/backup/index.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
-import { Waiting } from "../common/waiting.js";
+import { WaitReporter } from "../common/waiting.js";
 import { upload } from "./restore-upload.js";
 import type { StoredBackup, VerifiedExport } from "./stored.js";
 
@@ -20,12 +20,16 @@ interface LostOrder {
 type Children = ReadonlyMap<ShardId, readonly ShardId[]>;
 
 /** Returns, for each shard that a split has retired, the shards into which it was split. */
-export async function childrenNow({ admin }: Call): Promise<Children> {
+export async function splitChildrenByParent({ admin }: Call): Promise<Children> {
   return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
 }
 
 /** Rejects unless the shard can be restored from its export. */
-export async function verifyLost(backup: StoredBackup, children: Children, shardId: ShardId): Promise<VerifiedExport> {
+export async function verifyLostShardExport(
+  backup: StoredBackup,
+  children: Children,
+  shardId: ShardId,
+): Promise<VerifiedExport> {
   checkNotSplitSince(shardId, children, backup.manifest);
   return await backup.verify(shardId);
 }
@@ -34,12 +38,12 @@ export async function verifyLost(backup: StoredBackup, children: Children, shard
 export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: LostOrder) {
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
-  const children = await childrenNow(call);
+  const children = await splitChildrenByParent(call);
   const uploads = [];
   const unusable = new Map<ShardId, unknown>();
   for (const shardId of shardIds.length > 0 ? shardIds : unavailable.map((shard) => shard.shardId)) {
     try {
-      const { description, highest } = await verifyLost(backup, children, shardId);
+      const { description, highest } = await verifyLostShardExport(backup, children, shardId);
       uploads.push({ shardId, hostId: "", index: description.index, exportedAtMs: description.exportedAtMs, highest });
     } catch (error) {
       if (shardIds.length > 0) throw error;
@@ -54,10 +58,10 @@ export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, 
   ];
   if (dryRun) return { ...looked, notNow };
   const hosts = await admin.hosts();
-  const waiting = new Waiting(output);
+  const waiting = new WaitReporter(output);
   const shards = [];
   for (const { shardId, hostId } of looked.shards) {
-    waiting.progress(`${shards.length} of ${counted(looked.shards.length, "shard is", "shards are")} sent`);
+    waiting.progress(`${shards.length} of ${pluralize(looked.shards.length, "shard is", "shards are")} sent`);
     await upload(call, {
       apiAddress: hosts.find((host) => host.hostId === hostId)?.apiAddress ?? "",
       description: (await backup.verify(shardId)).description,

@@ -2,10 +2,10 @@
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
 import { FEATURES } from "../../../shared/types/features.js";
-import { audit, confirmedCode, isDryRun, tell } from "../admin/changes.js";
-import { untilWhole } from "../admin/recover.js";
+import { audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
+import { waitUntilFullyReplicated } from "../admin/recover.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { type CopyFlags, restoreAs } from "./restore-copy.js";
 import { restoreEverything } from "./restore-everything.js";
@@ -30,11 +30,12 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   const { output } = call;
   const dryRun = isDryRun(flags);
   const { shards, notNow, lostHosts, plan } = await orderLost(call, words, flags);
-  await tell(output, { shards, notNow, lostHosts, dryRun, plan });
-  if (!output.json) for (const { shardId, text } of notNow) output.line(escaped(`not now: shard ${shardId}: ${text}`));
-  if (dryRun) return confirmedCode(output, flags);
+  await printPlan(output, { shards, notNow, lostHosts, dryRun, plan });
+  if (!output.json)
+    for (const { shardId, text } of notNow) output.line(escapeControlChars(`not now: shard ${shardId}: ${text}`));
+  if (dryRun) return reportConfirmation(output, flags);
   if (shards.length === 0) output.note(notNow.length === 0 ? NOTHING : "nothing was restored");
-  else if (flags.wait === true) await untilWhole(call, new Set(shards.map((s) => s.shardId)));
+  else if (flags.wait === true) await waitUntilFullyReplicated(call, new Set(shards.map((s) => s.shardId)));
   return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
 }
 

@@ -5,7 +5,13 @@
  */
 import { existsSync, statSync } from "node:fs";
 import * as path from "node:path";
-import { exportName, listRuns, MANIFEST, parseManifest, type RunSummary } from "../../../master/backup/index.js";
+import {
+  type BackupSummary,
+  exportName,
+  listStoredBackups,
+  MANIFEST,
+  parseManifest,
+} from "../../../master/backup/index.js";
 import { type MasterView, SnapshotDecoder } from "../../../master/db/index.js";
 import {
   EXPORTED_DESCRIPTION,
@@ -15,7 +21,7 @@ import {
   parseExport,
   readChunks,
   SnapshotReader,
-  usedIds,
+  usedReplicaIds,
 } from "../../../nodehost/backups.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
@@ -38,19 +44,19 @@ export interface VerifiedExport {
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
 const DAMAGE: readonly string[] = ["DL_ERR_MALFORMED", "DL_ERR_LOGDB_CORRUPT"];
 
-export function damaged(what: string): OpError {
+export function backupDamagedError(what: string): OpError {
   return new OpError("DL_ERR_BACKUP_DAMAGED", what);
 }
 
 export class StoredBackup {
   readonly directory: string;
   /** Undefined if it has no readable backup.json. */
-  readonly manifest: RunSummary | undefined;
+  readonly manifest: BackupSummary | undefined;
   readonly #read: ReadFile;
   readonly #crc32 = createRealEnv().crc32;
   readonly #verified = new Map<ShardId, VerifiedExport>();
 
-  private constructor(directory: string, read: ReadFile, manifest: RunSummary | undefined) {
+  private constructor(directory: string, read: ReadFile, manifest: BackupSummary | undefined) {
     this.directory = directory;
     this.#read = read;
     this.manifest = manifest;
@@ -78,7 +84,7 @@ export class StoredBackup {
   static async local(word: string): Promise<StoredBackup> {
     const directory = path.resolve(word);
     if (!statSync(directory).isDirectory()) throw invalid(`${directory} is a file, expected the directory of a backup`);
-    const below = await listRuns(createRealFiles(), directory).catch(() => []);
+    const below = await listStoredBackups(createRealFiles(), directory).catch(() => []);
     if (below.some((run) => run.directory !== directory)) throw severalIn(directory, below);
     return await StoredBackup.#at(directory, readHere);
   }
@@ -106,7 +112,7 @@ export class StoredBackup {
   demandComplete({ output }: Call, force: boolean): void {
     const why = this.incompleteness;
     if (why === undefined) return;
-    if (!force) throw damaged(`${why}; --force uses what it has`);
+    if (!force) throw backupDamagedError(`${why}; --force uses what it has`);
     output.note(`warning: ${why}`);
   }
 
@@ -118,7 +124,9 @@ export class StoredBackup {
     const expected = { shardId, deploymentId: deploymentId || found.deploymentId, index: index || found.index };
     for (const field of ["shardId", "deploymentId", "index"] as const) {
       if (found[field] === expected[field]) continue;
-      throw damaged(`${file} belongs to another backup: ${field} is ${found[field]}, expected ${expected[field]}`);
+      throw backupDamagedError(
+        `${file} belongs to another backup: ${field} is ${found[field]}, expected ${expected[field]}`,
+      );
     }
     return found;
   }
@@ -141,9 +149,9 @@ export class StoredBackup {
     for (const field of ["shardId", "index", "term", "sizeBytes"] as const) {
       if (found[field] === description[field]) continue;
       const what = `${field} is ${found[field]}, but ${description[field]} in ${EXPORTED_DESCRIPTION}`;
-      throw damaged(`${this.#snapshotOf(shardId)}: ${what}`);
+      throw backupDamagedError(`${this.#snapshotOf(shardId)}: ${what}`);
     }
-    const verified = { description, highest: Math.max(0, ...usedIds(header.membership)) };
+    const verified = { description, highest: Math.max(0, ...usedReplicaIds(header.membership)) };
     this.#verified.set(shardId, verified);
     return verified;
   }
@@ -171,8 +179,8 @@ export class StoredBackup {
     try {
       return await read();
     } catch (error) {
-      if (error instanceof MalformedError) throw damaged(`${this.#snapshotOf(shardId)}: ${error.message}`);
-      throw isOpError(error) && DAMAGE.includes(error.code) ? damaged(detailOf(error)) : error;
+      if (error instanceof MalformedError) throw backupDamagedError(`${this.#snapshotOf(shardId)}: ${error.message}`);
+      throw isOpError(error) && DAMAGE.includes(error.code) ? backupDamagedError(detailOf(error)) : error;
     }
   }
 
@@ -191,9 +199,10 @@ export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterView, name
     const what = `backup ${backup.directory} has no keyspace ${JSON.stringify(name)}`;
     throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", names.length === 0 ? what : `${what}, only ${names.join(", ")}`);
   }
-  if (backup.manifest?.mastersOnly === true) throw damaged(`backup ${backup.directory} has only shard 0`);
+  if (backup.manifest?.mastersOnly === true) throw backupDamagedError(`backup ${backup.directory} has only shard 0`);
   const shardIds = record.ranges.map(({ shardId }) => shardId);
-  if (shardIds.includes(0)) throw damaged(`keyspace ${name} still lacked shards at the time of ${backup.directory}`);
+  if (shardIds.includes(0))
+    throw backupDamagedError(`keyspace ${name} still lacked shards at the time of ${backup.directory}`);
   return { ...record, shardIds };
 }
 
@@ -201,7 +210,7 @@ async function* readHere(file: string): AsyncGenerator<Uint8Array> {
   try {
     yield* readChunks(createRealFiles(), file, LIMITS.backupPieceBytes);
   } catch (error) {
-    throw damaged(Object(error).code === "ENOENT" ? `${file} is missing` : `${file}: ${errorText(error)}`);
+    throw backupDamagedError(Object(error).code === "ENOENT" ? `${file} is missing` : `${file}: ${errorText(error)}`);
   }
 }
 
@@ -209,7 +218,7 @@ function readerOfMaster({ admin }: Call): ReadFile {
   return async function* (file) {
     for (let offset = 0; ; ) {
       const data = await admin.backups.read(file, offset);
-      if (data === undefined) throw damaged(`${file} is missing`);
+      if (data === undefined) throw backupDamagedError(`${file} is missing`);
       if (data.length === 0) return;
       yield data;
       offset += data.length;
@@ -220,7 +229,7 @@ function readerOfMaster({ admin }: Call): ReadFile {
 async function textOf(read: ReadFile, file: string): Promise<string> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of read(file)) {
-    if (chunks.push(chunk) * LIMITS.backupPieceBytes > TEXT_BYTES_MAX) throw damaged(`${file} is too large`);
+    if (chunks.push(chunk) * LIMITS.backupPieceBytes > TEXT_BYTES_MAX) throw backupDamagedError(`${file} is too large`);
   }
   return new TextDecoder().decode(Buffer.concat(chunks));
 }

@@ -1,13 +1,13 @@
 /** `drumline backup verify`: reads every byte of a stored backup, and names all that is wrong with it. */
 import { isRestoring } from "../../../master/db/index.js";
-import { readStoredWork } from "../../../nodehost/backups.js";
+import { readSnapshotInventory } from "../../../nodehost/backups.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
-import { Waiting } from "../common/waiting.js";
-import { damaged, StoredBackup } from "./stored.js";
+import { escapeControlChars } from "../common/escape.js";
+import { WaitReporter } from "../common/waiting.js";
+import { backupDamagedError, StoredBackup } from "./stored.js";
 
 const NAMED_MAX = 5;
 
@@ -25,10 +25,10 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
   const known = manifest?.mastersOnly === true ? [] : [...(masters?.shards.values() ?? [])];
   const live = known.filter((shard) => !shard.tombstone && !isRestoring(shard)).map(({ shardId }) => shardId);
   const shardIds = manifest?.shardIds ?? [MASTER_SHARD, ...live];
-  const waiting = new Waiting(output);
+  const waiting = new WaitReporter(output);
   let bytes = 0;
   for (const [at, shardId] of shardIds.entries()) {
-    waiting.progress(`${at} of ${counted(shardIds.length, "shard is", "shards are")} read`);
+    waiting.progress(`${at} of ${pluralize(shardIds.length, "shard is", "shards are")} read`);
     bytes += (await verifyShard(backup, shardId).catch(note)) ?? 0;
   }
   const keyspaces = [...(masters?.keyspaces.values() ?? [])].flatMap(({ name, spec, ranges }) => {
@@ -46,17 +46,21 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
   else {
     for (const { name, app, shardIds: ids, isConsistent } of keyspaces) {
       output.line(
-        escaped(`keyspace ${name}: app ${app}, shards ${ids.join(" ")}${isConsistent ? ", at one moment" : ""}`),
+        escapeControlChars(
+          `keyspace ${name}: app ${app}, shards ${ids.join(" ")}${isConsistent ? ", at one moment" : ""}`,
+        ),
       );
     }
-    for (const warning of warnings) output.line(output.paint("yellow", escaped(`warning: ${warning}`)));
-    for (const problem of problems) output.line(output.paint("red", escaped(problem)));
+    for (const warning of warnings) output.line(output.paint("yellow", escapeControlChars(`warning: ${warning}`)));
+    for (const problem of problems) output.line(output.paint("red", escapeControlChars(problem)));
     if (problems.size === 0)
-      output.line(escaped(`${directory} is complete: ${counted(shardIds.length, "shard")}, ${bytes} bytes`));
+      output.line(
+        escapeControlChars(`${directory} is complete: ${pluralize(shardIds.length, "shard")}, ${bytes} bytes`),
+      );
   }
   if (problems.size === 0) return;
   const more = problems.size > NAMED_MAX ? `; and ${problems.size - NAMED_MAX} more` : "";
-  throw damaged(`${result.problems.slice(0, NAMED_MAX).join("; ")}${more}`);
+  throw backupDamagedError(`${result.problems.slice(0, NAMED_MAX).join("; ")}${more}`);
 }
 
 /**
@@ -66,7 +70,7 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
 async function verifyShard(backup: StoredBackup, shardId: ShardId): Promise<number> {
   const { description } = await backup.verify(shardId);
   if (await backup.holdsObjects(shardId)) {
-    await backup.checked(shardId, () => readStoredWork(backup.snapshot(shardId).payload()));
+    await backup.checked(shardId, () => readSnapshotInventory(backup.snapshot(shardId).payload()));
   }
   return description.sizeBytes;
 }

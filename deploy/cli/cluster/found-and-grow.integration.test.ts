@@ -11,12 +11,12 @@ import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
-import { startSingle } from "../../server/single.js";
+import { startSingleProcess } from "../../server/single.js";
 import { masterAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
 import { runCertificates } from "../local/certificates.js";
-import { type ClusterFlags, giveOrder } from "./found-and-grow.js";
-import { type Growth, readGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
+import { type ClusterFlags, foundOrGrowCluster } from "./found-and-grow.js";
+import { type PendingGrowth, readGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
 import { claimDirectory } from "./machine-directory.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
 
@@ -31,8 +31,8 @@ class Silent extends Output {
 async function project() {
   const dir = await tempDir();
   const [data, config] = [join(dir, "my däta"), join(dir, "drumline.yaml")];
-  const order = (kind: Growth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
-    giveOrder(
+  const order = (kind: PendingGrowth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
+    foundOrGrowCluster(
       new Silent(false),
       kind,
       { data, masters: "a,b,c", nats: "nats://n:4222", ...flags },
@@ -61,7 +61,7 @@ test("grow moves the master once, resumes after each interruption, and ends sing
   await assert.rejects(order("grow"), /holds no deployment/);
   assert.ok(!existsSync(data) && !existsSync(config));
   const options = { settings: { data }, apps: [], shards: 1, calls: {}, logger: undefined, onFatal: assert.ifError };
-  const single = await startSingle(options);
+  const single = await startSingleProcess(options);
   await assert.rejects(order("grow"), /stop it first/).finally(() => single.close());
   const { deploymentId = 0 } = (await readServeFile(data)) ?? {};
 
@@ -89,7 +89,7 @@ test("grow moves the master once, resumes after each interruption, and ends sing
     readFileSync(config, "utf8"),
     new RegExp(`^# mine\\s+labels: .*007.* # too\\s+deploymentId: ${deploymentId}`),
   );
-  await assert.rejects(startSingle(options), /several machines/);
+  await assert.rejects(startSingleProcess(options), /several machines/);
   await claim("a");
   for (const host of ["b", "d"]) await assert.rejects(claim(host), /directory of the master at a:7400/);
 
@@ -103,7 +103,7 @@ test("grow moves the master once, resumes after each interruption, and ends sing
 test("grow refuses what serve would refuse, and asks about names and ports, before it changes anything", async (t) => {
   const { dir, data, config } = await project();
   const options = { settings: { data }, apps: [], shards: 1, calls: {}, logger: undefined, onFatal: assert.ifError };
-  await (await startSingle(options)).close();
+  await (await startSingleProcess(options)).close();
   const busy = createServer().listen(0, "127.0.0.1");
   t.after(() => busy.close());
   await once(busy, "listening");
@@ -121,7 +121,10 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
       confirm: async () => false,
     };
     const all = { data, masters, nats: "nats://n:4222", ...flags };
-    const error = await giveOrder(output, "grow", all, context).then(() => assert.fail("it has grown"), String);
+    const error = await foundOrGrowCluster(output, "grow", all, context).then(
+      () => assert.fail("it has grown"),
+      String,
+    );
     assert.equal((await readServeFile(data))?.mode, "single");
     assert.equal(readFileSync(config, "utf8"), `ports: 0\n${settings}`);
     return [error, ...output.notes].join("\n");

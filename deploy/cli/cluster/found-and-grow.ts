@@ -14,16 +14,16 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/input/host-port.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
 import { configFileKeys, DEFAULT_CONFIG_FILE, readConfigFile } from "../common/config-file.js";
-import { escaped, shellWord } from "../common/escape.js";
+import { escapeControlChars, shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { type Resolve, resolveName } from "../process/own-name.js";
 import { checkGrowth } from "./growth-checks.js";
-import { type Growth, readGrowth, writeGrowth } from "./growth-file.js";
+import { type PendingGrowth, readGrowth, writeGrowth } from "./growth-file.js";
 import { checkMachines, machineOf, VOTERS } from "./machines.js";
 
 const MASTER_PORT = 7400;
@@ -38,7 +38,7 @@ export interface ClusterFlags {
 }
 
 /** The environment in which a command runs. */
-export interface OrderContext {
+export interface ClusterCommandContext {
   readonly configPath: string | undefined;
   /** Asks whether to continue despite warnings. Absent where nobody can answer. */
   readonly confirm?: ((question: string) => Promise<boolean>) | undefined;
@@ -62,11 +62,11 @@ interface Order {
  * Runs `cluster found` or `cluster grow`. Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH,
  * DL_ERR_DIRECTORY_LOCKED or DL_ERR_ABORTED.
  */
-export async function giveOrder(
+export async function foundOrGrowCluster(
   output: Output,
-  kind: Growth["kind"],
+  kind: PendingGrowth["kind"],
   flags: ClusterFlags,
-  { configPath, confirm, resolve = resolveName }: OrderContext,
+  { configPath, confirm, resolve = resolveName }: ClusterCommandContext,
 ): Promise<void> {
   const config = settingsOf(flags, configPath);
   const { values } = config;
@@ -74,12 +74,12 @@ export async function giveOrder(
   const [first] = masters;
   if (first === undefined || masters.length < VOTERS || masters.length > MASTERS_MAX) {
     const expected = `expected ${VOTERS} to ${MASTERS_MAX}, such as --masters a,b,c: fewer masters cannot survive the loss of a machine`;
-    throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${counted(masters.length, "machine")}, ${expected}`);
+    throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${pluralize(masters.length, "machine")}, ${expected}`);
   }
   checkMachines(masters);
   const beforeMove = async (deploymentId: number): Promise<void> => {
     const doubts = await checkGrowth({ ...config, values: { ...values, deploymentId } }, resolve);
-    for (const doubt of doubts) output.note(`warning: ${escaped(doubt)}`);
+    for (const doubt of doubts) output.note(`warning: ${escapeControlChars(doubt)}`);
     if (doubts.length === 0 || confirm === undefined) return;
     if (await confirm(`After this, ${data} never runs as one process again. Continue? [y/N] `)) return;
     throw new OpError("DL_ERR_ABORTED", `${data} is unchanged`);

@@ -5,7 +5,7 @@
  */
 
 import { checkSchedules } from "../../../master/loop/index.js";
-import { natsAccess } from "../../../shared/bus/index.js";
+import { loadNatsCredentials } from "../../../shared/bus/index.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
@@ -31,7 +31,7 @@ export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolv
   checkSchedules(config.values);
   if (settings.withNats.length > 0) checkNatsServer();
   const ofCertificate = certificateDoubts(settings);
-  natsAccess(settings.host);
+  loadNatsCredentials(settings.host);
   return [...ofCertificate, ...(await nameDoubts(settings, resolve)), ...(await portDoubts(settings, resolve))];
 }
 

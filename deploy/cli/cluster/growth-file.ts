@@ -28,10 +28,10 @@ const SCHEMA = z.object({
 });
 
 /** A `cluster found` or `cluster grow` request that is not yet carried out. */
-export type Growth = z.infer<typeof SCHEMA>;
+export type PendingGrowth = z.infer<typeof SCHEMA>;
 
 /** Reads growth.json, or resolves to undefined if the directory has none. Rejects with DL_ERR_LOGDB_CORRUPT. */
-export async function readGrowth(data: string): Promise<Growth | undefined> {
+export async function readGrowth(data: string): Promise<PendingGrowth | undefined> {
   const files = createRealFiles();
   const path = join(data, FILE);
   if (!(await files.exists(path))) return undefined;
@@ -44,7 +44,7 @@ export async function readGrowth(data: string): Promise<Growth | undefined> {
 }
 
 /** Writes growth.json atomically. After a crash the file has either the old or the new content. */
-export function writeGrowth(data: string, growth: Growth): Promise<void> {
+export function writeGrowth(data: string, growth: PendingGrowth): Promise<void> {
   return writeDurably(createRealFiles(), data, FILE, Buffer.from(`${JSON.stringify(growth, null, 2)}\n`));
 }
 

@@ -10,11 +10,17 @@ import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText } from "../../../shared/errors.js";
-import { appWith, type ObjectStorage } from "../../../shared/types/storage.js";
+import { appNameForStorage, type ObjectStorage } from "../../../shared/types/storage.js";
 import { DEFAULT_SHARDS, MAIN } from "../../server/names.js";
-import { type Growth, removeGrowth, writeGrowth } from "./growth-file.js";
+import { type PendingGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
 import { VOTERS } from "./machines.js";
-import { absentMachines, askFacts, type Progress, progressOf, progressText } from "./progress.js";
+import {
+  absentMachines,
+  assessFaultTolerance,
+  type FaultToleranceStatus,
+  fetchDeploymentFacts,
+  progressText,
+} from "./progress.js";
 
 const ROUND_MS = 500;
 const AUDIT = { reason: "growth to several machines" };
@@ -35,7 +41,10 @@ export interface GrowthOptions {
  * Carries out the request. Resolves when the deployment can survive the loss of a machine, or to undefined when
  * `signal` aborts. Never rejects.
  */
-export async function carryOut(growth: Growth, options: GrowthOptions): Promise<Progress | undefined> {
+export async function carryOutGrowth(
+  growth: PendingGrowth,
+  options: GrowthOptions,
+): Promise<FaultToleranceStatus | undefined> {
   const { data, admin, masters, logger, signal } = options;
   let hasOrders = growth.step === "copy";
   let said = "";
@@ -47,7 +56,7 @@ export async function carryOut(growth: Growth, options: GrowthOptions): Promise<
         await writeGrowth(data, { ...growth, step: "copy" });
         hasOrders = true;
       }
-      const progress = progressOf(masters, await askFacts(admin));
+      const progress = assessFaultTolerance(masters, await fetchDeploymentFacts(admin));
       if (progress.complete) {
         await removeGrowth(data);
         return progress;
@@ -67,14 +76,18 @@ export async function carryOut(growth: Growth, options: GrowthOptions): Promise<
  * Sends the admin requests that add the masters, and create the keyspace or add voters. Rejects with the reason if a
  * request cannot be made yet.
  */
-async function giveOrders({ kind }: Growth, { admin, masters, shards, storage }: GrowthOptions): Promise<void> {
+async function giveOrders({ kind }: PendingGrowth, { admin, masters, shards, storage }: GrowthOptions): Promise<void> {
   const hosts = await admin.hosts();
   const absent = absentMachines(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
   const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
   // Create the keyspace before adding the masters, so that a deployment without its keyspace never looks complete.
   if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
-    await admin.createKeyspace(MAIN, { app: appWith(MAIN, storage), shards: shards ?? DEFAULT_SHARDS, voters: VOTERS });
+    await admin.createKeyspace(MAIN, {
+      app: appNameForStorage(MAIN, storage),
+      shards: shards ?? DEFAULT_SHARDS,
+      voters: VOTERS,
+    });
   }
   for (const address of masters) await admin.addMaster(address, AUDIT);
   if (kind === "grow") await addVoters(admin);

@@ -50,7 +50,7 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
  * When `serve` is killed, its children shut down gracefully, which takes a moment. Waits up to `limitMs` until they
  * have unlocked their directories, so that a start right afterwards works.
  */
-export async function untilVacated(data: string, limitMs: number): Promise<void> {
+export async function waitForDirectoryLocks(data: string, limitMs: number): Promise<void> {
   const endMs = performance.now() + limitMs;
   const directories = Object.values(servePaths(data)).filter((directory) => existsSync(directory));
   for (const directory of directories) {

@@ -10,7 +10,7 @@ import { confirmMove, type KnownMasters } from "../../../master/members/index.js
 import { Access } from "../../../shared/access/index.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
-import { portAbove } from "../../../shared/input/host-port.js";
+import { withPortOffset } from "../../../shared/input/host-port.js";
 import { awaitParent } from "../../../shared/instances/index.js";
 import { securityOf } from "../../server/settings.js";
 import { EXIT } from "../common/failure.js";
@@ -21,7 +21,7 @@ import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { masterMembers, openMaster } from "../process/run-master.js";
 import { startUp } from "../process/start-up.js";
 import { readGrowth, removeGrowth } from "./growth-file.js";
-import { isVacant } from "./vacant.js";
+import { isNobodyListening } from "./vacant.js";
 
 const ASK_AGAIN_MS = 500;
 
@@ -51,7 +51,7 @@ async function untilMember(
 ): Promise<KnownMasters | undefined> {
   const { masters = [], spareMasters = [], deploymentId } = values;
   const others = [...masters, ...spareMasters].filter((address) => address !== raftAddress);
-  const apiAddresses = others.map((address) => portAbove(address, 1));
+  const apiAddresses = others.map((address) => withPortOffset(address, 1));
   const access = new Access({ tls: securityOf(values)?.mutualTls });
   const isSpare = spareMasters.includes(raftAddress);
   const waiting = { spareAddress: isSpare ? raftAddress : "", emptyAddress: present.length === 0 ? raftAddress : "" };
@@ -81,7 +81,7 @@ async function untilMember(
 
 /** Returns those of the addresses at which a master may be running, although it does not answer. */
 async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
-  const vacant = await Promise.all(raftAddresses.map((address) => isVacant(portAbove(address, 1))));
+  const vacant = await Promise.all(raftAddresses.map((address) => isNobodyListening(withPortOffset(address, 1))));
   return raftAddresses.filter((_, at) => !vacant[at]);
 }
 

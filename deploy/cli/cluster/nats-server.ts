@@ -8,7 +8,7 @@ import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError, systemCode } from "../../../shared/errors.js";
-import { hostPortText, parseHostPort, portAbove } from "../../../shared/input/host-port.js";
+import { hostPortText, parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
 import type { Child, ChildListener, StartChild } from "../../../shared/instances/index.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import { NATS_OFFSETS } from "./machines.js";
@@ -40,7 +40,7 @@ export interface NatsServerOptions {
 
 /** Returns the URLs of the NATS servers that run beside these masters. */
 export function natsServersOf(masters: readonly string[]): string[] {
-  return masters.map((address) => `nats://${portAbove(address, NATS_OFFSETS.clients)}`);
+  return masters.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.clients)}`);
 }
 
 function environment(): NodeJS.ProcessEnv {
@@ -80,10 +80,10 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   };
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
-  const routes = others.map((address) => `nats://${portAbove(address, NATS_OFFSETS.routes)}`);
+  const routes = others.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.routes)}`);
   // NATS servers connect to the servers that they learn of from others. Without this they would use an IP address,
   // which the certificates do not contain.
-  const advertise = portAbove(own, NATS_OFFSETS.routes);
+  const advertise = withPortOffset(own, NATS_OFFSETS.routes);
   return {
     server_name: own,
     listen: listen(NATS_OFFSETS.clients),

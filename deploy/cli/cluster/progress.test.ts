@@ -1,7 +1,7 @@
 /** Tests when a deployment counts as surviving the loss of a machine. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Facts, progressOf, progressText } from "./progress.js";
+import { assessFaultTolerance, type DeploymentFacts, progressText } from "./progress.js";
 
 const LISTED = ["a:7400", "b:7400", "C:7400"];
 const host = (hostId: string, machine: string, state = "up") => ({
@@ -23,15 +23,15 @@ const shard = (...replicas: ReturnType<typeof replica>[]) => ({
   replicas,
 });
 const masters = LISTED.map((raftAddress) => ({ raftAddress, role: "voter", reachable: true }));
-const WHOLE: Facts = {
+const WHOLE: DeploymentFacts = {
   masters,
   hosts: [host("a", "a"), host("a2", "a"), host("b", "b"), host("c", "c")],
   shards: [shard(replica("a"), replica("b"), replica("c"))],
   keyspaces: [],
 };
 
-function waits(change: Partial<Facts>, listed = LISTED): string {
-  const { complete, waiting } = progressOf(listed, { ...WHOLE, ...change });
+function waits(change: Partial<DeploymentFacts>, listed = LISTED): string {
+  const { complete, waiting } = assessFaultTolerance(listed, { ...WHOLE, ...change });
   assert.equal(complete, waiting.length === 0);
   return waiting.join("; ");
 }
@@ -63,5 +63,5 @@ test("masters count when they vote and answer, and a keyspace when it has all it
 });
 
 test("the summary uses the singular for one shard", () => {
-  assert.match(progressText(progressOf(LISTED, WHOLE)), /; 3 of 3 masters vote, 1 of 1 shard is safe$/);
+  assert.match(progressText(assessFaultTolerance(LISTED, WHOLE)), /; 3 of 3 masters vote, 1 of 1 shard is safe$/);
 });

@@ -9,7 +9,7 @@ import type {
   ManagedShard,
   MasterClient,
 } from "../../../shared/client/index.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { machineOf, VOTERS } from "./machines.js";
 
 type Host = Pick<ManagedHost, "hostId" | "state" | "raftAddress" | "labels">;
@@ -18,7 +18,7 @@ type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
 };
 
 /** The state of the deployment, as the leading master reports it. */
-export interface Facts {
+export interface DeploymentFacts {
   readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
   /** What the replacement of a master waits for. */
   readonly replacement?: string;
@@ -28,7 +28,7 @@ export interface Facts {
 }
 
 /** How far a deployment is from surviving the loss of a machine. */
-export interface Progress {
+export interface FaultToleranceStatus {
   readonly complete: boolean;
   readonly masters: { readonly voting: number; readonly wanted: number };
   readonly shards: { readonly safe: number; readonly total: number };
@@ -39,7 +39,7 @@ export interface Progress {
 const SHARDS_SHOWN = 3;
 
 /** Fetches the state of the deployment from the masters. Rejects if no master leads. */
-export async function askFacts(admin: MasterClient): Promise<Facts> {
+export async function fetchDeploymentFacts(admin: MasterClient): Promise<DeploymentFacts> {
   const [hosts, shards, keyspaces] = await Promise.all([admin.hosts(), admin.shards(), admin.keyspaces()]);
   const { masters, replacement } = await admin.detailed.status();
   return { masters, replacement, hosts, shards: shards.filter(({ state }) => state !== "tombstoned"), keyspaces };
@@ -55,7 +55,7 @@ export function absentMachines(listed: readonly string[], hosts: readonly Host[]
  * Works out whether the deployment survives the loss of a machine, and what is missing. `listed` has the Raft addresses
  * of the setting `masters`.
  */
-export function progressOf(listed: readonly string[], facts: Facts): Progress {
+export function assessFaultTolerance(listed: readonly string[], facts: DeploymentFacts): FaultToleranceStatus {
   const voting = facts.masters.filter(({ role, reachable }) => role === "voter" && reachable).length;
   const wanted = Math.max(VOTERS, listed.length, facts.masters.length);
   const hosts = new Map(facts.hosts.map((host) => [host.hostId, host]));
@@ -64,7 +64,7 @@ export function progressOf(listed: readonly string[], facts: Facts): Progress {
     shards.filter(({ shardId }) => shardId === 0).map(({ reason }) => `keyspace ${name} lacks a shard: ${reason}`),
   );
   const shards = [...missing, ...unsafe];
-  const more = shards.length > SHARDS_SHOWN ? [counted(shards.length - SHARDS_SHOWN, "more shard")] : [];
+  const more = shards.length > SHARDS_SHOWN ? [pluralize(shards.length - SHARDS_SHOWN, "more shard")] : [];
   const lacking = [...(voting < wanted ? whyFewMasters(listed, facts) : []), ...shards.slice(0, SHARDS_SHOWN), ...more];
   const absent = absentMachines(listed, facts.hosts).map((machine) => `no host is up on machine ${machine}`);
   return {
@@ -75,7 +75,7 @@ export function progressOf(listed: readonly string[], facts: Facts): Progress {
   };
 }
 
-function whyFewMasters(listed: readonly string[], { masters, replacement = "" }: Facts): string[] {
+function whyFewMasters(listed: readonly string[], { masters, replacement = "" }: DeploymentFacts): string[] {
   const strangers = listed.filter((address) => !masters.some(({ raftAddress }) => raftAddress === address));
   const reasons = strangers.map((address) => `master ${address} is not added yet`);
   for (const { raftAddress, role, reachable } of masters) {
@@ -99,11 +99,11 @@ function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | und
   if (shard.state !== "healthy") return `${name} is ${shard.state}: ${shard.reason.split("\n")[0]}`;
   if (machines.length === 0) return `${name} has no voter that runs`;
   if (vital === undefined) return undefined;
-  return `${name} needs machine ${vital}: ${machines.length} of ${counted(shard.voters, "voter runs", "voters run")}, on ${machines.join(", ")}`;
+  return `${name} needs machine ${vital}: ${machines.length} of ${pluralize(shard.voters, "voter runs", "voters run")}, on ${machines.join(", ")}`;
 }
 
 /** Formats the progress as one line. */
-export function progressText({ complete, masters, shards }: Progress): string {
-  const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${counted(shards.total, "shard is", "shards are")} safe`;
+export function progressText({ complete, masters, shards }: FaultToleranceStatus): string {
+  const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${pluralize(shards.total, "shard is", "shards are")} safe`;
   return `${complete ? "complete: any one machine may be lost" : "not complete"}; ${counts}`;
 }

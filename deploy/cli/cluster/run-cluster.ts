@@ -7,25 +7,25 @@ import { existsSync } from "node:fs";
 import { MasterClient } from "../../../shared/client/index.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
-import { warnOfHeaps } from "../../../shared/env/heap.js";
+import { warnIfHeapsExceedMemory } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { portAbove } from "../../../shared/input/host-port.js";
+import { withPortOffset } from "../../../shared/input/host-port.js";
 import { type StartChild, Supervisor, startChild } from "../../../shared/instances/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogBound } from "../../server/change-log.js";
 import { lockServeDirectory, servePaths } from "../../server/directory.js";
-import { asMain } from "../../server/names.js";
+import { mainAppArgument } from "../../server/names.js";
 import { securityOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "../process/logger.js";
 import { withReachablePorts } from "../process/own-name.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
-import { EXIT_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
+import { EXIT_GRACE_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
 import { countInstances } from "../process/run-nodehost.js";
 import { applyChangeLog } from "./change-log.js";
-import { carryOut } from "./growth.js";
+import { carryOutGrowth } from "./growth.js";
 import { readGrowth } from "./growth-file.js";
-import { claimDirectory, untilVacated } from "./machine-directory.js";
+import { claimDirectory, waitForDirectoryLocks } from "./machine-directory.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
 import type { MasterInput } from "./master-program.js";
 import { checkNatsServer, natsServerStarter } from "./nats-server.js";
@@ -34,7 +34,7 @@ import { progressText } from "./progress.js";
 const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
 
 /** The arguments of `serve` when its settings have `masters`, which makes it one machine of a cluster. */
-export interface ClusterServing {
+export interface ClusterServeOptions {
   readonly output: Output;
   /** Path of the module of objects. */
   readonly module: string | undefined;
@@ -44,7 +44,7 @@ export interface ClusterServing {
   readonly config: LoadedConfig<"serve">;
 }
 
-interface Machine extends ClusterServing {
+interface Machine extends ClusterServeOptions {
   readonly settings: MachineSettings;
   readonly lifecycle: ProcessLifecycle;
   readonly logger: Logger;
@@ -60,7 +60,7 @@ interface Children {
 }
 
 /** Runs until the process is told to stop, and then exits. */
-export async function runCluster(serving: ClusterServing): Promise<never> {
+export async function runCluster(serving: ClusterServeOptions): Promise<never> {
   const { output, config: given } = serving;
   const { data, logLevel, shutdownTimeout } = given.values;
   const logger = loggerOf(output, logLevel);
@@ -68,20 +68,20 @@ export async function runCluster(serving: ClusterServing): Promise<never> {
   const config = { ...given, values: await withReachablePorts(given.values, logger) };
   const settings = machineSettingsOf(config);
   const lifecycle = new ProcessLifecycle(output.json, logger);
-  const machine = { ...serving, config, settings, lifecycle, logger, stopMs: shutdownTimeout + EXIT_MS };
+  const machine = { ...serving, config, settings, lifecycle, logger, stopMs: shutdownTimeout + EXIT_GRACE_MS };
   return await lifecycle.run(2 * machine.stopMs, async () => {
     const lock = await lockServeDirectory(data);
     lifecycle.defer(() => lock.release());
     await claimDirectory(data, settings);
-    await untilVacated(data, machine.stopMs);
+    await waitForDirectoryLocks(data, machine.stopMs);
     const count = await countInstances(settings.host);
-    warnOfHeaps(count, logger);
+    warnIfHeapsExceedMemory(count, logger);
     await startNats(machine);
     const master = startMaster(machine);
     await Promise.all([startHosts(machine, count), master.then(() => grow(machine))]);
     lifecycle.becomeReady();
     if (serving.changeLog === undefined) return;
-    const masters = settings.masters.map((address) => portAbove(address, 1));
+    const masters = settings.masters.map((address) => withPortOffset(address, 1));
     const access = { tls: securityOf(settings.host)?.mutualTls };
     applyChangeLog(serving.changeLog, { masters, access, logger, signal: lifecycle.signal }).catch(lifecycle.fatal);
   });
@@ -145,7 +145,7 @@ async function startMaster(machine: Machine): Promise<void> {
 
 function startHosts(machine: Machine, count: number): Promise<void> {
   const { output, module, settings } = machine;
-  const apps = module === undefined ? settings.host.apps : [...settings.host.apps, asMain(module)];
+  const apps = module === undefined ? settings.host.apps : [...settings.host.apps, mainAppArgument(module)];
   const input: InstanceInput = { json: output.json, values: { ...settings.host, apps }, hasNats: true };
   const start: StartChild = (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener, count);
   return supervise(machine, { name: "host", count, data: input, startChild: start });
@@ -165,10 +165,10 @@ async function grow({ output, shards, storage, config, settings, logger, lifecyc
   }
   if (growth === undefined) return;
   const { masters, deploymentId } = settings;
-  const apiAddresses = masters.map((address) => portAbove(address, 1));
+  const apiAddresses = masters.map((address) => withPortOffset(address, 1));
   const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host)?.mutualTls });
   try {
-    const progress = await carryOut(growth, {
+    const progress = await carryOutGrowth(growth, {
       data,
       admin,
       masters,

@@ -2,11 +2,11 @@
 import type { DetailedStatus, MasterClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError } from "../../../shared/errors.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
-import { showProtection } from "../common/protection.js";
-import { askFacts, type Progress, progressOf, progressText } from "./progress.js";
+import { printBackupAndAccessStatus } from "../common/protection.js";
+import { assessFaultTolerance, type FaultToleranceStatus, fetchDeploymentFacts, progressText } from "./progress.js";
 
 const POLL_MS = 500;
 /**
@@ -30,21 +30,26 @@ export async function showCluster(output: Output, { admin, listed, wait }: Statu
   let shown = "";
   for (;;) {
     try {
-      const progress = progressOf(listed, await askFacts(admin));
+      const progress = assessFaultTolerance(listed, await fetchDeploymentFacts(admin));
       const news = `${progressText(progress)} ${progress.waiting[0]?.split(":")[0]}`;
       if (news !== shown) await show(output, progress, await admin.detailed.status(), progress.complete || !wait);
       shown = news;
       if (progress.complete || !wait) return progress.complete ? EXIT.ok : EXIT.failed;
     } catch (error) {
       if (!wait || !isOpError(error) || LASTING.test(error.code)) throw error;
-      if (error.code !== shown) output.note(`waiting for the masters: ${escaped(error.message)}`);
+      if (error.code !== shown) output.note(`waiting for the masters: ${escapeControlChars(error.message)}`);
       shown = error.code;
     }
     await sleep(POLL_MS);
   }
 }
 
-async function show(output: Output, progress: Progress, status: DetailedStatus, isLast: boolean): Promise<void> {
+async function show(
+  output: Output,
+  progress: FaultToleranceStatus,
+  status: DetailedStatus,
+  isLast: boolean,
+): Promise<void> {
   if (output.json) {
     const { backup, certificates, accessNotes } = status;
     output.object({ ...progress, backup, certificates, accessNotes });
@@ -52,6 +57,6 @@ async function show(output: Output, progress: Progress, status: DetailedStatus, 
   }
   await output.learnNames(progress.waiting);
   output.line(progressText(progress));
-  for (const line of progress.waiting) output.line(`  ${escaped(output.named(line))}`);
-  if (isLast) await showProtection(output, status);
+  for (const line of progress.waiting) output.line(`  ${escapeControlChars(output.named(line))}`);
+  if (isLast) await printBackupAndAccessStatus(output, status);
 }

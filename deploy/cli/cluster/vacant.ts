@@ -9,7 +9,7 @@ const ANSWER_MS = 2_000;
  * True only if the machine says that nobody listens at this `host:port`. A proxy in front of the port, as for
  * containers, says that by closing the connection immediately.
  */
-export function isVacant(address: string): Promise<boolean> {
+export function isNobodyListening(address: string): Promise<boolean> {
   const { host = "", port = 0 } = parseHostPort(address) ?? {};
   return new Promise((resolve) => {
     const socket = connect({ host, port, timeout: ANSWER_MS });

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FatalStorageError, typedDiskError } from "../../../shared/errors.js";
+import { FatalStorageError, toDiskOpError } from "../../../shared/errors.js";
 import { fatalText } from "./failure.js";
 
 test("a process that ends for lack of file descriptors says so, and does not blame the disk", () => {
   const cause = Object.assign(new Error("EMFILE: too many open files, open '/data/wal/2'"), { code: "EMFILE" });
   for (const error of [
     new FatalStorageError(`the log cannot be written: ${cause.message}`),
-    typedDiskError(cause, "open"),
+    toDiskOpError(cause, "open"),
   ]) {
     assert.match(fatalText(error), /DL_ERR_STORAGE_FAILED.*\ntry: the process has too many open files.*ulimit -n/);
   }

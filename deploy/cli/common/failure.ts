@@ -5,7 +5,7 @@
 import { type Command, CommanderError } from "commander";
 import { escapeJson } from "../../../shared/codec/json-text.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { escaped } from "./escape.js";
+import { escapeControlChars } from "./escape.js";
 
 export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fatal: 70 } as const;
 
@@ -72,7 +72,7 @@ export function failureText({ code, message, hint, outcome, retryable }: Failure
 }
 
 function oneLine(text: string): string {
-  return escaped(text.replace(/\s*\n\s*/g, "; ").trim());
+  return escapeControlChars(text.replace(/\s*\n\s*/g, "; ").trim());
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 
 import type { MasterClient } from "../../../shared/client/index.js";
-import { escaped } from "./escape.js";
+import { escapeControlChars } from "./escape.js";
 import type { Output } from "./output.js";
 
 const HOST_ID = /\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g;
@@ -30,7 +30,7 @@ export function createHostIdReplacer(hosts: readonly NamedHost[]): HostNames {
   const counts = new Map<string | undefined, number>();
   for (const { labels } of hosts) counts.set(labels?.["name"], (counts.get(labels?.["name"]) ?? 0) + 1);
   const unique = hosts.filter(({ labels }) => counts.get(labels?.["name"]) === 1);
-  const names = new Map(unique.map(({ hostId, labels }) => [hostId, escaped(labels?.["name"] ?? "")]));
+  const names = new Map(unique.map(({ hostId, labels }) => [hostId, escapeControlChars(labels?.["name"] ?? "")]));
   return (text) => text.replace(HOST_ID, (id: string) => names.get(id) || id);
 }
 
@@ -38,7 +38,7 @@ export function createHostIdReplacer(hosts: readonly NamedHost[]): HostNames {
  * Makes `output` print host names instead of ids. It fetches the names from the masters once, and prints ids if they do
  * not answer.
  */
-export function useNames(output: Output, admin: MasterClient): void {
+export function enableHostNames(output: Output, admin: MasterClient): void {
   let isKnown = false;
   output.learnNames = async (answer) => {
     if (isKnown || JSON.stringify(answer).search(HOST_ID) < 0) return;

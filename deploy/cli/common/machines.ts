@@ -2,7 +2,7 @@
 
 import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { machineOf, type Placed } from "../../../shared/input/host-port.js";
+import { type HostLocation, machineOf } from "../../../shared/input/host-port.js";
 import { ageText } from "../../../shared/text/duration.js";
 import { type Cell, stateCell } from "./output.js";
 
@@ -18,7 +18,7 @@ export async function hostsOnMachine(admin: MasterClient, machine: string): Prom
   throw new OpError("DL_ERR_HOST_NOT_FOUND", `no host is on machine ${JSON.stringify(machine)}, there are: ${names}`);
 }
 
-export interface MachineHost extends Placed {
+export interface MachineHost extends HostLocation {
   readonly state: string;
   readonly replicas: number;
   readonly leaders: number;
@@ -28,7 +28,7 @@ export interface MachineHost extends Placed {
 }
 
 /** Groups hosts by machine. Machines and their hosts keep their order. */
-export function byMachine<Host extends Placed>(hosts: readonly Host[]): ReadonlyMap<string, readonly Host[]> {
+export function byMachine<Host extends HostLocation>(hosts: readonly Host[]): ReadonlyMap<string, readonly Host[]> {
   const machines = new Map<string, Host[]>();
   for (const host of hosts) {
     const machine = machineOf(host);

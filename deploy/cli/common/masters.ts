@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { FileEntry } from "../../../shared/config/file.js";
 import { OpError } from "../../../shared/errors.js";
-import { isApiAddress, parseMasterList, portAbove, splitList } from "../../../shared/input/host-port.js";
+import { isApiAddress, parseMasterList, splitList, withPortOffset } from "../../../shared/input/host-port.js";
 import { hasMasterSocket, masterSocketOf } from "../../server/sockets.js";
 import { configFileKeys } from "./config-file.js";
 
@@ -23,7 +23,7 @@ export function masterAddresses(
 ): readonly string[] {
   if (flag !== undefined) return listedHere(flag, configPath);
   const entries = configFileKeys(configPath);
-  const listed = listedMasters(entries)?.map((address) => portAbove(address, 1));
+  const listed = listedMasters(entries)?.map((address) => withPortOffset(address, 1));
   const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
   if (listed === undefined && typeof data === "string" && hasMasterSocket(data)) return [masterSocketOf(data)];
   if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
@@ -52,7 +52,7 @@ function mastersOfDirectory(data: string, configPath: string | undefined): reado
   const entries = configFileKeys(configPath);
   const named = process.env["DRUMLINE_DEPLOYMENT_ID"] ?? entries.get("deploymentId")?.value;
   const listed = Number(named) === deploymentId ? listedMasters(entries) : undefined;
-  if (listed !== undefined) return listed.map((address) => portAbove(address, 1));
+  if (listed !== undefined) return listed.map((address) => withPortOffset(address, 1));
   const what = `${data} is one machine of deployment ${deploymentId}, whose masters are named in its drumline.yaml`;
   const next = "run the command beside that file, or name it with --config";
   throw new OpError("DL_ERR_UNREACHABLE", `${what}: ${next}`, { outcome: "rejected" });

@@ -3,11 +3,11 @@
  * call the hosts directly.
  */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
-import { escaped } from "./escape.js";
+import { escapeControlChars } from "./escape.js";
 
 export async function withKeyspace<T>(
   call: Call,
@@ -48,7 +48,8 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
     const seconds = Math.round(aheadMs / 1000);
     output.line(`the time of shard ${shardId} is ${seconds} s ahead of the hosts, and runs slower until they catch up`);
   }
-  for (const line of [...changeLogLines(shards), ...dataLines(shards)]) output.line(escaped(line));
+  for (const line of [...changeLogLines(shards), ...objectDataStatusLines(shards)])
+    output.line(escapeControlChars(line));
   const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
   if (delays.length > 0) {
     output.line("");
@@ -71,7 +72,7 @@ function changeLogLines(shards: readonly ObjectShardStatus[]): string[] {
   if (logs.length === 0) return [];
   if (logs.length < shards.length)
     return [
-      `change log: only in ${logs.length} of ${counted(shards.length, "shard")}; repeat keyspace change with --change-log`,
+      `change log: only in ${logs.length} of ${pluralize(shards.length, "shard")}; repeat keyspace change with --change-log`,
     ];
   const fullest = logs.reduce((a, b) => (b.bytes > a.bytes ? b : a));
   const since = new Date(Math.max(...logs.map(({ sinceMs }) => sinceMs))).toISOString();
@@ -87,17 +88,17 @@ function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): s
 }
 
 /** Returns status lines about collection rows, timers, effects and the indexes of each type, summed over all shards. */
-export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
+export function objectDataStatusLines(shards: readonly ObjectShardStatus[]): string[] {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
   const rows = sum(shards.map((shard) => shard.rows ?? 0));
-  const lines = rows > 0 ? [`collections have ${counted(rows, "row")}`] : [];
+  const lines = rows > 0 ? [`collections have ${pluralize(rows, "row")}`] : [];
   const timers = sum(shards.map((shard) => shard.timers ?? 0));
   const effects = sum(shards.map((shard) => shard.effects ?? 0));
   if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
   const held = sum(shards.map((shard) => shard.heldObjects ?? 0));
   if (held > 0) {
     lines.push(
-      `an import holds back the timers, alarms and expiries of ${counted(held, "object")}: if it was interrupted, run it again`,
+      `an import holds back the timers, alarms and expiries of ${pluralize(held, "object")}: if it was interrupted, run it again`,
     );
   }
   const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
@@ -124,7 +125,7 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
       const own = failing.filter((index) => index.name === name);
       const failed = sum(own.map((index) => index.failed ?? 0));
       lines.push(
-        `  ${name} has left out ${counted(failed, "object")} whose values could not be calculated, first ${own[0]?.error}`,
+        `  ${name} has left out ${pluralize(failed, "object")} whose values could not be calculated, first ${own[0]?.error}`,
       );
     }
   }

@@ -4,7 +4,7 @@
  */
 import { styleText } from "node:util";
 import { escapeJson } from "../../../shared/codec/json-text.js";
-import { escaped } from "./escape.js";
+import { escapeControlChars } from "./escape.js";
 
 export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
 
@@ -75,7 +75,9 @@ export class Output {
 export type Cell = string | number | { readonly text: string; readonly colour?: Colour };
 
 function escapedCell(cell: Cell): Exclude<Cell, string | number> {
-  return typeof cell === "object" ? { ...cell, text: escaped(cell.text) } : { text: escaped(String(cell)) };
+  return typeof cell === "object"
+    ? { ...cell, text: escapeControlChars(cell.text) }
+    : { text: escapeControlChars(String(cell)) };
 }
 
 const COLOURS: Readonly<Record<string, Colour>> = {

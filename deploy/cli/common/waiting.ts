@@ -1,13 +1,13 @@
 /** Prints the progress of a long command to stderr, and what it waits for. */
 
 import { sleep } from "../../../shared/env/real-env.js";
-import { escaped } from "./escape.js";
+import { escapeControlChars } from "./escape.js";
 import type { Output } from "./output.js";
 
 const POLL_MS = 200;
 const LINE_MS = 2_000;
 
-export class Waiting {
+export class WaitReporter {
   readonly #output: Output;
   #last = "";
   #atMs = performance.now();
@@ -26,7 +26,7 @@ export class Waiting {
     if (text === this.#last) return;
     this.#last = text;
     this.#atMs = performance.now();
-    this.#output.note(this.#output.named(escaped(text)));
+    this.#output.note(this.#output.named(escapeControlChars(text)));
   }
 
   /** Pauses before the next poll. The first reason is printed immediately. */

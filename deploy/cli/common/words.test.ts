@@ -6,12 +6,12 @@ import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
 import { membersFlag } from "../admin/data.js";
-import { givenValue, runKv, valueFields } from "../admin/kv.js";
+import { readValueArgument, runKv, valueFields } from "../admin/kv.js";
 import { listShards } from "../admin/shard.js";
 import { showOperations } from "../admin/show.js";
 import { createHostIdReplacer, namesOf } from "./host-names.js";
 import { Output } from "./output.js";
-import { durationOf, hostIdsOf, idOf } from "./words.js";
+import { durationOf, hostIdsOf, parseIdArgument } from "./words.js";
 
 const SHARDS = [
   { shardId: 1, name: "" },
@@ -139,9 +139,12 @@ test("kv refuses to write into a shard of another app", async (t) => {
 });
 
 test("numbers and durations are read strictly", () => {
-  assert.deepEqual([idOf("replica", "12345678901"), durationOf("for", "1h 30m")], [12_345_678_901, 5_400_000]);
+  assert.deepEqual(
+    [parseIdArgument("replica", "12345678901"), durationOf("for", "1h 30m")],
+    [12_345_678_901, 5_400_000],
+  );
   for (const word of ["", "x", "1e3", "-1", "9".repeat(20)]) {
-    assert.throws(() => idOf("replica", word), refused("DL_ERR_INVALID_ARGUMENT", /replica is /));
+    assert.throws(() => parseIdArgument("replica", word), refused("DL_ERR_INVALID_ARGUMENT", /replica is /));
   }
 });
 
@@ -160,13 +163,13 @@ test("members of an import are distinct replicas with addresses", () => {
 });
 
 test("values of the command line and of files are bytes; JSON marks values that are not text", () => {
-  assert.deepEqual(givenValue({ verb: "put", value: "ü", flags: {} }), new Uint8Array([0xc3, 0xbc]));
+  assert.deepEqual(readValueArgument({ verb: "put", value: "ü", flags: {} }), new Uint8Array([0xc3, 0xbc]));
   assert.throws(
-    () => givenValue({ verb: "put", value: undefined, flags: {} }),
+    () => readValueArgument({ verb: "put", value: undefined, flags: {} }),
     refused("DL_ERR_INVALID_ARGUMENT", /--file/),
   );
   assert.throws(
-    () => givenValue({ verb: "put", value: "a", flags: { file: "b" } }),
+    () => readValueArgument({ verb: "put", value: "a", flags: { file: "b" } }),
     refused("DL_ERR_INVALID_ARGUMENT", /both/),
   );
   assert.deepEqual(valueFields(new Uint8Array([0xef, 0xbb, 0xbf, 0x61])), { value: "\ufeffa" });

@@ -10,7 +10,7 @@ import { parseDuration } from "../../../shared/text/duration.js";
 import { hostsOnMachine } from "./machines.js";
 
 /** Parses an id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
-export function idOf(name: string, word: string): number {
+export function parseIdArgument(name: string, word: string): number {
   if (/^\d+$/.test(word) && Number.isSafeInteger(Number(word))) return Number(word);
   throw invalid(mismatch(name, word, "an id"));
 }

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkShard, compareHashes, type HostRead, parseValues } from "./demo-check.js";
 import { type DemoReport, verdictOf } from "./demo-report.js";
-import { type Fate, keyOf, ShardLedger } from "./demo-writer.js";
+import { keyOf, ShardLedger, type WriteOutcome } from "./demo-writer.js";
 
-function ledgerOf(fates: readonly Fate["kind"][]): ShardLedger {
+function ledgerOf(fates: readonly WriteOutcome["kind"][]): ShardLedger {
   const ledger = new ShardLedger(1, 0);
   for (const [i, kind] of fates.entries()) ledger.settle(i + 1, kind === "acked" ? { kind, by: "a" } : { kind }, i);
   return ledger;

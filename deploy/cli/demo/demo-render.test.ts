@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseReadyLine } from "../local/child-process.js";
 import { leaderFirst } from "./demo-leaders.js";
-import { grouped, painter, renderPhase, renderStatus, type StatusSnapshot } from "./demo-render.js";
+import { painter, renderPhase, renderStatus, type StatusSnapshot, withThousandsSeparators } from "./demo-render.js";
 
 const plain = painter(false);
 
@@ -54,7 +54,7 @@ test("on a small terminal the status leaves space for the verdict, and fits the 
 });
 
 test("numbers are grouped by thousands", () => {
-  assert.deepEqual([0, 999, 1_000, 1_234_567].map(grouped), ["0", "999", "1,000", "1,234,567"]);
+  assert.deepEqual([0, 999, 1_000, 1_234_567].map(withThousandsSeparators), ["0", "999", "1,000", "1,234,567"]);
 });
 
 test("the host of the leader with the newest term comes first", () => {

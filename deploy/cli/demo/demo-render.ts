@@ -90,12 +90,12 @@ function renderShard(shard: ShardLine, paint: Paint): string {
 
 export function renderTotals(status: StatusSnapshot): string {
   const { acked, unknown, writesPerSecond, maxGapMs, operationsOpen } = status;
-  const writes = `${grouped(acked)} writes (${grouped(writesPerSecond)}/s), ${unknown} unknown`;
+  const writes = `${withThousandsSeparators(acked)} writes (${withThousandsSeparators(writesPerSecond)}/s), ${unknown} unknown`;
   return `${writes}, gaps ≤ ${maxGapMs} ms, ${operationsOpen} operations open`;
 }
 
 /** 1234567 → "1,234,567". */
-export function grouped(value: number): string {
+export function withThousandsSeparators(value: number): string {
   return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 

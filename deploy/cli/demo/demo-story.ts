@@ -7,12 +7,12 @@
 
 import { errorText } from "../../../shared/errors.js";
 import type { LocalCluster, Member } from "../local/local-cluster.js";
-import { CREATE_MS, statusAt } from "../local/local-cluster.js";
+import { CREATE_SHARDS_TIMEOUT_MS, statusAt } from "../local/local-cluster.js";
 import { ClusterFailure, type Deadline } from "../local/wait.js";
 import { Load } from "./demo-load.js";
 import type { DemoReport } from "./demo-report.js";
 import { StatusFeed } from "./demo-status.js";
-import { checkWrites, HostViews, replicasEqual, votersAtStrength } from "./demo-verify.js";
+import { checkWrites, HostViews, replicasEqual, votersIfFullyReplicated } from "./demo-verify.js";
 import type { DemoView } from "./demo-view.js";
 
 export interface StoryOptions {
@@ -155,7 +155,7 @@ export class DemoStory {
     const seesHosts = async (): Promise<boolean> =>
       (await control.hosts()).filter((h) => h.state === "up").length === hosts;
     await this.#limit.until("the masters see all hosts up", seesHosts, { limitMs: START_LIMIT_MS, everyMs: 100 });
-    const request = { key: "demo", app: "kv", voters, timeoutMs: CREATE_MS };
+    const request = { key: "demo", app: "kv", voters, timeoutMs: CREATE_SHARDS_TIMEOUT_MS };
     const create = async (): Promise<readonly number[]> => await control.createShards(count, request);
     this.#shardIds = await this.#limit.until("the shards are created", create, {
       limitMs: START_LIMIT_MS,
@@ -352,9 +352,9 @@ export class DemoStory {
     return this.#cluster.liveHosts.map((host) => host.apiAddress);
   }
 
-  async #strength(): Promise<ReturnType<typeof votersAtStrength>[]> {
+  async #strength(): Promise<ReturnType<typeof votersIfFullyReplicated>[]> {
     const infos = await this.#views.infos(this.#hostAddresses());
-    return this.#shardIds.map((shardId) => votersAtStrength(shardId, this.#options.voters, infos));
+    return this.#shardIds.map((shardId) => votersIfFullyReplicated(shardId, this.#options.voters, infos));
   }
 
   /** True if all shards have all their voters. Otherwise throws the first reason, so that a timeout can report it. */
@@ -365,7 +365,11 @@ export class DemoStory {
   }
 
   async #replicaAddresses(shardId: number): Promise<string[]> {
-    const placed = votersAtStrength(shardId, this.#options.voters, await this.#views.infos(this.#hostAddresses()));
+    const placed = votersIfFullyReplicated(
+      shardId,
+      this.#options.voters,
+      await this.#views.infos(this.#hostAddresses()),
+    );
     if (typeof placed === "string") throw new Error(placed);
     return placed.map((one) => one.address);
   }

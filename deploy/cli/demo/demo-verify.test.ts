@@ -7,7 +7,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import { Deadline } from "../local/wait.js";
-import { checkWrites, type HostViews, votersAtStrength } from "./demo-verify.js";
+import { checkWrites, type HostViews, votersIfFullyReplicated } from "./demo-verify.js";
 import { keyOf, ShardLedger } from "./demo-writer.js";
 
 interface World {
@@ -44,7 +44,7 @@ function infos(world: World): NodeHostInfo[] {
 }
 
 test("a shard whose three voters run on their hosts is fully replicated", () => {
-  const placed = votersAtStrength(1, 3, infos({}));
+  const placed = votersIfFullyReplicated(1, 3, infos({}));
   assert.ok(typeof placed !== "string", String(placed));
   assert.deepEqual(
     placed.map((one) => one.address),
@@ -53,7 +53,7 @@ test("a shard whose three voters run on their hosts is fully replicated", () => 
 });
 
 test("not fully replicated: no leader, wrong number of voters, a leftover learner, a stopped or faulty voter", () => {
-  const why = (world: World): string => String(votersAtStrength(1, 3, infos(world)));
+  const why = (world: World): string => String(votersIfFullyReplicated(1, 3, infos(world)));
   assert.match(why({ leader: 9 }), /no leader/);
   assert.match(why({ voters: [1, 2] }), /has 2 voters/);
   assert.match(why({ voters: [1, 2, 3, 4], running: [1, 2, 3, 4] }), /has 4 voters/);
@@ -65,7 +65,7 @@ test("not fully replicated: no leader, wrong number of voters, a leftover learne
 test("a replica with the right id on another host is not the member", () => {
   const [a, b, c] = infos({});
   assert.ok(a !== undefined && b !== undefined && c !== undefined);
-  assert.match(String(votersAtStrength(1, 3, [a, b, { ...c, hostId: "elsewhere" }])), /voter 3 does not run/);
+  assert.match(String(votersIfFullyReplicated(1, 3, [a, b, { ...c, hostId: "elsewhere" }])), /voter 3 does not run/);
 });
 
 test("the check of writes follows a replica that is moved while it reads", async () => {

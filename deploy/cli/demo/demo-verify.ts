@@ -41,7 +41,7 @@ export class HostViews {
 }
 
 /** A voter of a shard, with the host that runs it. */
-export interface Placed {
+export interface RunningVoter {
   readonly address: string;
   readonly hostId: string;
   readonly raftAddress: string;
@@ -53,7 +53,11 @@ export interface Placed {
  * `voters` voters, and each of them runs without fault on a host that answered. Otherwise returns the reason as a
  * string.
  */
-export function votersAtStrength(shardId: number, voters: number, infos: readonly NodeHostInfo[]): Placed[] | string {
+export function votersIfFullyReplicated(
+  shardId: number,
+  voters: number,
+  infos: readonly NodeHostInfo[],
+): RunningVoter[] | string {
   const placed = infos.flatMap((info) =>
     info.clusterInfo
       .filter((replica) => replica.shardId === shardId)
@@ -66,9 +70,9 @@ export function votersAtStrength(shardId: number, voters: number, infos: readonl
   if (membership.voters.size !== voters || others > 0) {
     return `shard ${shardId} has ${membership.voters.size} voters and ${others} others`;
   }
-  const found: Placed[] = [];
+  const found: RunningVoter[] = [];
   for (const [replicaId, target] of membership.voters) {
-    const isIt = (p: Placed): boolean => p.replica.replicaId === replicaId && p.replica.fault === "";
+    const isIt = (p: RunningVoter): boolean => p.replica.replicaId === replicaId && p.replica.fault === "";
     const one = placed.find((p) => isIt(p) && (p.hostId === target || p.raftAddress === target));
     if (one === undefined) return `shard ${shardId}: voter ${replicaId} does not run on ${target}`;
     found.push(one);
@@ -80,7 +84,7 @@ export function votersAtStrength(shardId: number, voters: number, infos: readonl
 export async function checkWrites(
   ledgers: readonly ShardLedger[],
   views: HostViews,
-  where: Where,
+  where: ReplicaLocator,
 ): Promise<WriteCheck> {
   const checks: WriteCheck[] = [];
   for (const ledger of ledgers) {
@@ -96,7 +100,7 @@ export async function checkWrites(
   return sumChecks(checks);
 }
 
-export interface Where {
+export interface ReplicaLocator {
   readonly limit: Deadline;
   /** API addresses of the hosts that run the shard's replicas. */
   addressesOf(shardId: number): Promise<readonly string[]> | readonly string[];
@@ -159,7 +163,7 @@ export interface EqualOptions {
 }
 
 function hashState(shardId: number, voters: number, infos: readonly NodeHostInfo[]): "equal" | "different" | "waiting" {
-  const placed = votersAtStrength(shardId, voters, infos);
+  const placed = votersIfFullyReplicated(shardId, voters, infos);
   if (typeof placed === "string") return "waiting";
   return compareHashes(placed.map(({ hostId, replica }) => ({ hostId, stateHash: replica.stateHash })));
 }

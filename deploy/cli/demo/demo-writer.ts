@@ -26,7 +26,7 @@ export interface Write {
   readonly value: number;
 }
 
-export type Fate = { readonly kind: "acked"; readonly by: string } | { readonly kind: "unknown" | "refused" };
+export type WriteOutcome = { readonly kind: "acked"; readonly by: string } | { readonly kind: "unknown" | "refused" };
 
 const HEDGE_MS = 200;
 const IN_FLIGHT_MAX = 8;
@@ -39,7 +39,7 @@ export function keyOf(value: number): string {
 /** Outcomes of the writes to one shard, indexed by value. */
 export class ShardLedger {
   readonly shardId: number;
-  readonly fates: (Fate | undefined)[] = [undefined];
+  readonly fates: (WriteOutcome | undefined)[] = [undefined];
   acked = 0;
   unknown = 0;
   refusals = 0;
@@ -57,7 +57,7 @@ export class ShardLedger {
     this.#lastAckMs = nowMs;
   }
 
-  settle(value: number, fate: Fate, nowMs: number): void {
+  settle(value: number, fate: WriteOutcome, nowMs: number): void {
     if (this.#keepsFates) this.fates[value] = fate;
     if (fate.kind === "unknown") this.unknown += 1;
     if (fate.kind !== "acked") return;
@@ -123,7 +123,7 @@ export class ShardWriter {
     this.#waiting.add(write);
   }
 
-  async #write(value: number): Promise<Fate> {
+  async #write(value: number): Promise<WriteOutcome> {
     const { shardId } = this.ledger;
     const write = { key: keyOf(value), value };
     for (let attempt = 0; ; attempt++) {

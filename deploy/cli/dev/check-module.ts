@@ -24,7 +24,7 @@ export interface CheckedModule {
  * The message that check-program.ts sends back. An error is sent as plain fields, because an OpError would lose its
  * code in the IPC channel.
  */
-export type Found = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
+export type ModuleCheckResult = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
 
 /** Loads the module in a child process. Rejects with the reason if hosts could not load it. `stop` aborts the check. */
 export async function checkModule(path: string, stop?: AbortSignal): Promise<CheckedModule> {
@@ -40,11 +40,14 @@ export async function checkModule(path: string, stop?: AbortSignal): Promise<Che
   child.stderr?.setEncoding("utf8").on("data", (text: string) => {
     errors += text;
   });
-  const ended = once(child, "close").then((): Found => {
+  const ended = once(child, "close").then((): ModuleCheckResult => {
     const what = child.killed ? `has not loaded within ${LIMIT_MS / 1_000} s` : "exits the process while loading";
     return { code: "DL_ERR_APP_INVALID", detail: `${path} ${what}${errors.trim() && `: ${errors.trim()}`}` };
   });
-  const found = await Promise.race([ended, new Promise<Found>((resolve) => child.once("message", resolve))]);
+  const found = await Promise.race([
+    ended,
+    new Promise<ModuleCheckResult>((resolve) => child.once("message", resolve)),
+  ]);
   child.kill("SIGKILL");
   if ("code" in found) throw new OpError(found.code, found.detail || undefined);
   return found;

@@ -1,12 +1,12 @@
 /** The process of check-module.ts: loads the module of its argument, and sends what it has found. */
 import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
 import { loadApps } from "../process/apps.js";
-import type { Found } from "./check-module.js";
-import { type LoadedFile, trackLoadedFiles, versionOf } from "./loaded-files.js";
+import type { ModuleCheckResult } from "./check-module.js";
+import { fileFingerprint, type LoadedFile, trackLoadedFiles } from "./loaded-files.js";
 
-async function check(path: string): Promise<Found> {
+async function check(path: string): Promise<ModuleCheckResult> {
   // Record the given path too. It may be a symbolic link, for which the loader reports only the target.
-  const given: LoadedFile = [path, versionOf(path)];
+  const given: LoadedFile = [path, fileFingerprint(path)];
   const takeFiles = trackLoadedFiles();
   try {
     const [app] = await loadApps([path]);

@@ -5,12 +5,17 @@
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { type DirectoryLock, IDENTITY, lockDirectory, writeDurably } from "../../../nodehost/datadir/host-dir.js";
+import {
+  type DirectoryLock,
+  IDENTITY_FILE_NAME,
+  lockDirectory,
+  writeDurably,
+} from "../../../nodehost/datadir/host-dir.js";
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { newDeploymentId } from "../../../shared/config/index.js";
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
-import { isOpError, OpError, typedDiskError } from "../../../shared/errors.js";
+import { isOpError, OpError, toDiskOpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
 
@@ -37,12 +42,13 @@ export async function openDevData(directory: string, app: string): Promise<DevDa
     }
     lock = await lockDirectory(directory);
     const deploymentId = await deploymentOf(directory, app);
-    for (const name of names) if (existsSync(join(directory, name, IDENTITY))) await untilUnused(join(directory, name));
+    for (const name of names)
+      if (existsSync(join(directory, name, IDENTITY_FILE_NAME))) await untilUnused(join(directory, name));
     rmSync(join(directory, "logs"), { recursive: true, force: true });
     return { deploymentId, lock };
   } catch (error) {
     await lock?.release();
-    throw isOpError(error) ? error : typedDiskError(error, directory);
+    throw isOpError(error) ? error : toDiskOpError(error, directory);
   }
 }
 
@@ -87,7 +93,7 @@ async function untilUnused(dataDir: string): Promise<void> {
  */
 export async function moveMaster(directory: string, port: number): Promise<void> {
   const dataDir = join(directory, "master-1");
-  if (!existsSync(join(dataDir, IDENTITY))) return;
+  if (!existsSync(join(dataDir, IDENTITY_FILE_NAME))) return;
   try {
     await shrinkToSurvivors({ dataDir, shardId: MASTER_SHARD, target: `127.0.0.1:${port}` });
   } catch (error) {

@@ -7,15 +7,15 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { openDevData } from "./dev-data.js";
-import { givenPorts, parsePort, steadyPorts } from "./dev-ports.js";
+import { claimDefaultPorts, claimGivenPorts, parsePort } from "./dev-ports.js";
 import { showHostLine } from "./host-output.js";
 
 test("ports are the first block that is free and not reserved; given ones are never replaced", async (t) => {
   // No other test uses this range.
-  const [first = 0] = (await steadyPorts(9_200)).hosts;
+  const [first = 0] = (await claimDefaultPorts(9_200)).hosts;
   assert.equal((first - 9_200) % 40, 0);
-  await assert.rejects(givenPorts(first), { code: "DL_ERR_ADDRESS_IN_USE" });
-  const next = await steadyPorts(first);
+  await assert.rejects(claimGivenPorts(first), { code: "DL_ERR_ADDRESS_IN_USE" });
+  const next = await claimDefaultPorts(first);
   const [base = 0] = next.hosts;
   assert.ok(base > first && (base - first) % 40 === 0);
   const at = (...offsets: number[]): number[] => offsets.map((offset) => base + offset);
@@ -24,7 +24,7 @@ test("ports are the first block that is free and not reserved; given ones are ne
   const server = createServer().listen(0, "127.0.0.1");
   t.after(() => server.close());
   await once(server, "listening");
-  await assert.rejects(givenPorts((server.address() as AddressInfo).port - 13), { code: "DL_ERR_ADDRESS_IN_USE" });
+  await assert.rejects(claimGivenPorts((server.address() as AddressInfo).port - 13), { code: "DL_ERR_ADDRESS_IN_USE" });
   assert.deepEqual(["0", "65502"].map(parsePort), [0, 65_502]);
   for (const text of ["", "65503", "-1", "7e3", "80.5"]) assert.throws(() => parsePort(text), /--ports is/);
 });

@@ -38,7 +38,7 @@ export function parsePort(text: string): number {
  * Claims the block of ports that begins at `first`, or any free ports if `first` is 0. Rejects with
  * DL_ERR_ADDRESS_IN_USE.
  */
-export async function givenPorts(first: number): Promise<DevPorts> {
+export async function claimGivenPorts(first: number): Promise<DevPorts> {
   if (first === 0) {
     const ports = await freePortTriples(1 + 2 * HOSTS.length);
     return { masters: ports.splice(0, 1), hosts: ports.splice(0, HOSTS.length), objects: ports };
@@ -50,11 +50,11 @@ export async function givenPorts(first: number): Promise<DevPorts> {
 }
 
 /** Claims the first block of ports that is free, or any free ports if no block is. */
-export async function steadyPorts(first = DEFAULT_PORT): Promise<DevPorts> {
+export async function claimDefaultPorts(first = DEFAULT_PORT): Promise<DevPorts> {
   for (let base = first; base < first + BLOCKS * BLOCK; base += BLOCK) {
     if ((await claim(base)) === undefined) return portsFrom(base);
   }
-  return await givenPorts(0);
+  return await claimGivenPorts(0);
 }
 
 function portsFrom(first: number): DevPorts {

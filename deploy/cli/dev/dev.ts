@@ -14,7 +14,7 @@ import type { LocalCluster } from "../local/local-cluster.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
 import { confirmMove, moveMaster, openDevData } from "./dev-data.js";
 import { DevHosts } from "./dev-hosts.js";
-import { DEFAULT_PORT, givenPorts, parsePort, steadyPorts } from "./dev-ports.js";
+import { claimDefaultPorts, claimGivenPorts, DEFAULT_PORT, parsePort } from "./dev-ports.js";
 import { showHostLine } from "./host-output.js";
 import { LOADED_LIST, POLL_MS, SourceFiles } from "./source-files.js";
 
@@ -48,7 +48,7 @@ export async function runDev(output: Output, file: string, flags: DevFlags = {})
   const module = await checkModule(path);
   const data = keep === undefined ? undefined : await openDevData(keep, module.app);
   try {
-    const ports = await (first === undefined ? steadyPorts() : givenPorts(first));
+    const ports = await (first === undefined ? claimDefaultPorts() : claimGivenPorts(first));
     if (first === undefined && ports.hosts[0] !== DEFAULT_PORT) {
       output.note(`The usual ports from ${DEFAULT_PORT} on are in use, so this run has others.`);
     }

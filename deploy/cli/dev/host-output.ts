@@ -2,7 +2,7 @@
  * Shows in the terminal of `drumline dev` what the application prints on the hosts, and the events of their logs that
  * concern it. Everything else stays in the log files.
  */
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import type { ProcessLine } from "../local/child-process.js";
 import { isOwnFrame } from "../process/stray-errors.js";
@@ -47,7 +47,7 @@ function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[]
   if (level !== "error" && !(level === "warn" && isOfObject)) return [];
   const facts = Object.entries(fields).map(([key, value]) => `${key}=${JSON.stringify(value)}`);
   const head = facts.length === 0 ? String(msg) : `${msg} (${facts.join(", ")})`;
-  return [head, ...traceOf(err).map((line) => `  ${line}`)].map(escaped);
+  return [head, ...traceOf(err).map((line) => `  ${line}`)].map(escapeControlChars);
 }
 
 /** The stack trace of what was thrown, without the frames of Drumline and Node. */

@@ -22,7 +22,7 @@ export function trackLoadedFiles(): () => LoadedFile[] {
     if (known.has(path)) return;
     known.add(path);
     if (path.includes(`${sep}node_modules${sep}`) || isOwnFile(path)) return;
-    fresh.push([path, versionOf(path)]);
+    fresh.push([path, fileFingerprint(path)]);
     // Watch the nearest package.json too, because its fields `imports`, `exports` and `type` decide what is loaded.
     const manifest = nearestFile(dirname(path), "package.json");
     if (manifest !== undefined) add(manifest);
@@ -61,7 +61,7 @@ function basesOf(path: string): string[] {
 }
 
 /** Returns a string that changes whenever the file does, or "" if there is no such file. */
-export function versionOf(path: string): string {
+export function fileFingerprint(path: string): string {
   try {
     const { mtimeMs, size, ino } = statSync(path);
     return `${mtimeMs} ${size} ${ino}`;

@@ -4,7 +4,7 @@
  * watch.
  */
 import { existsSync, readFileSync, rmSync } from "node:fs";
-import { type LoadedFile, versionOf } from "./loaded-files.js";
+import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
 
 /**
  * Name of the file to which the hosts append a line of JSON for each file that they load. It lies beside their
@@ -36,7 +36,7 @@ export class SourceFiles {
     this.#add(lines.slice(0, -1).map((line): LoadedFile => JSON.parse(line)));
     let hasChanged = false;
     for (const [path, before] of this.#versions) {
-      const version = versionOf(path);
+      const version = fileFingerprint(path);
       hasChanged ||= version !== before;
       this.#versions.set(path, version);
     }

@@ -7,7 +7,7 @@ import { ConfigError } from "../../../shared/config/load.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { openAddresses } from "../process/process-setup.js";
+import { unprotectedAddresses } from "../process/process-setup.js";
 
 export async function runConfigPrint(
   output: Output,
@@ -21,7 +21,7 @@ export async function runConfigPrint(
   const { loaded, missing } = await loadedFor(kind, flags, configPath);
   for (const text of loaded.warnings) output.note(`warning: ${text}`);
   // Without the setting `ports`, the addresses have the placeholder port 0, which is not shown.
-  const open = openAddresses(loaded.values).map((address) => address.replace(/:0$/, ""));
+  const open = unprotectedAddresses(loaded.values).map((address) => address.replace(/:0$/, ""));
   if (open.length > 0) {
     const where = [...new Set(open)].join(" or ");
     output.note(`warning: anyone who can reach ${where} has full access: there are no certificates (tlsDir)`);

@@ -5,12 +5,12 @@
 import { writeFileSync } from "node:fs";
 import { checkAddress } from "../../../nodehost/index.js";
 import { type ConfigFile, initFileText, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
-import { shownValue } from "../../../shared/config/secrets.js";
+import { formatMaskedValue } from "../../../shared/config/secrets.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { splitList } from "../../../shared/input/host-port.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { DEFAULT_CONFIG_FILE } from "../common/config-file.js";
 import type { Output } from "../common/output.js";
 
@@ -43,12 +43,12 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
     }
     throw invalid(`cannot write ${path}: ${errorText(error)}`);
   }
-  const shown = { ...init, nats: init.nats.map((url) => JSON.parse(shownValue("nats", url)) as string) };
+  const shown = { ...init, nats: init.nats.map((url) => JSON.parse(formatMaskedValue("nats", url)) as string) };
   const { downAfter } = flags;
   if (output.json) output.object({ path, ...shown, ...(downAfter === undefined ? {} : { downAfter }) });
   else
     output.line(
-      `wrote ${path}: deployment ${deploymentId}, ${counted(masters.length, "master")} (${masters.join(", ")})`,
+      `wrote ${path}: deployment ${deploymentId}, ${pluralize(masters.length, "master")} (${masters.join(", ")})`,
     );
 }
 

@@ -17,7 +17,7 @@ import { ClusterFailure } from "./wait.js";
 /** Timeout of a call to the masters. It is short, because callers poll. */
 const CALL_MS = 2_000;
 /** Timeout for creating shards. It is long, because they are created one after another. */
-export const CREATE_MS = 20_000;
+export const CREATE_SHARDS_TIMEOUT_MS = 20_000;
 
 export interface ClusterOptions {
   readonly directory: string;

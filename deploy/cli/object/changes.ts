@@ -5,9 +5,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
 import type { RecordBatch } from "../../../shared/client/objects/feed.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { progressOn } from "../common/progress.js";
@@ -55,7 +55,7 @@ export async function followChanges(call: Call, keyspace: string, flags: Changes
   const { to, keep, after, httpAddress } = flags;
   const run = { call, keyspace, stop: new AbortController() };
   if (to === undefined) return await follow(run, printer(after));
-  const keepMs = parseKeep(keep, (text) => call.output.note(escaped(text)));
+  const keepMs = parseKeep(keep, (text) => call.output.note(escapeControlChars(text)));
   const onSignal = (): void => run.stop.abort();
   for (const signal of SIGNALS) process.once(signal, onSignal);
   try {
@@ -86,7 +86,7 @@ function printer(after: string | undefined): Sink {
 
 async function archive(run: Run, directory: string, keepMs: number, httpAddress: string | undefined): Promise<void> {
   const { call, keyspace, stop } = run;
-  const note = (text: string): void => call.output.note(escaped(text));
+  const note = (text: string): void => call.output.note(escapeControlChars(text));
   const progress = progressOn(call.output);
   const reader = new ArchiveReader(directory, keyspace, progress);
   const writer = new ArchiveWriter(reader, { keyspace, keepMs, now: Date.now, note });
@@ -95,7 +95,7 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
   if (server !== undefined) note(`metrics are at http://${server.address}/metrics`);
   let changes = 0;
   const summary = (): string =>
-    `archived ${counted(changes, "change")}; last mark: ${writer.lastMark?.to ?? "none yet"}`;
+    `archived ${pluralize(changes, "change")}; last mark: ${writer.lastMark?.to ?? "none yet"}`;
   let failure: unknown;
   const finishOldFile = (): void => {
     try {
@@ -167,7 +167,7 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
       else if (!hasAnswered || !(awaitsLog || mayPass(error))) throw error;
       else if (outage !== reason) {
         const what = isLogOff ? `waits up to ${LOG_WAIT_MS / 1_000} s for the log` : "is interrupted, and keeps trying";
-        call.output.note(escaped(`warning: the feed ${what}: ${error.message}`));
+        call.output.note(escapeControlChars(`warning: the feed ${what}: ${error.message}`));
         outage = reason;
       }
       call.disconnect?.();

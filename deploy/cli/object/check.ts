@@ -6,14 +6,14 @@ import { type Finding, Rehearsal, type RehearsalReport } from "../../../nodehost
 import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
-import { appWith } from "../../../shared/types/storage.js";
+import { pluralize } from "../../../shared/text/count.js";
+import { appNameForStorage } from "../../../shared/types/storage.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
-import { Waiting } from "../common/waiting.js";
+import { WaitReporter } from "../common/waiting.js";
 import { loadApps } from "../process/apps.js";
 
 export interface CheckFlags {
@@ -28,7 +28,7 @@ export interface CheckFlags {
  */
 export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {
-    call.output.note(escaped(`drumline: ${module} has ended the process, or never finishes loading`));
+    call.output.note(escapeControlChars(`drumline: ${module} has ended the process, or never finishes loading`));
     process.exitCode = EXIT.failed;
   };
   // Redirect the module's output, because stdout is for the result.
@@ -51,7 +51,7 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
   const keyspaces = names.map((name) => keyspaceIn(backup, masters, name));
   let failures = 0;
   for (const { name: keyspace, shardIds } of keyspaces) {
-    const waiting = new Waiting(output);
+    const waiting = new WaitReporter(output);
     let place = "";
     const rehearsal = new Rehearsal(definitions, {
       now: () => performance.now(),
@@ -88,7 +88,8 @@ async function loadDefinitions(module: string) {
  */
 function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);
-  const chosen = ordinary.length === 1 ? ordinary : ordinary.filter(({ spec }) => appWith(spec.app, "memory") === app);
+  const chosen =
+    ordinary.length === 1 ? ordinary : ordinary.filter(({ spec }) => appNameForStorage(spec.app, "memory") === app);
   if (chosen.length > 0) return chosen.map(({ name }) => name).sort();
   const names = [...keyspaces.values()].map(({ name }) => name).sort();
   if (names.length === 0) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", "the backup has no keyspace");
@@ -113,22 +114,24 @@ function printReport(output: Output, keyspace: string, report: RehearsalReport):
   const { checked, migrated, failures, warnings, unlisted } = report;
   for (const { severity, kind, type, name, cause, count, examples } of report.findings) {
     const word = output.paint(severity === "failure" ? "red" : "yellow", `${severity}:`);
-    output.line(`${word} ${escaped(`${counted(count, kind)} of ${type}${name && `.${name}`}: ${CAUSES[cause]}`)}`);
+    output.line(
+      `${word} ${escapeControlChars(`${pluralize(count, kind)} of ${type}${name && `.${name}`}: ${CAUSES[cause]}`)}`,
+    );
     for (const { key, item, error, at } of examples) {
       const place = `${type} ${JSON.stringify(key)}${item === undefined ? "" : `, ${kind} ${JSON.stringify(item)}`}`;
-      output.line(`  ${escaped(`${place}: ${error}`)}`);
-      if (at !== undefined) output.line(`    ${escaped(at)}`);
+      output.line(`  ${escapeControlChars(`${place}: ${error}`)}`);
+      if (at !== undefined) output.line(`    ${escapeControlChars(at)}`);
     }
     if (count > examples.length) output.line(`  and ${count - examples.length} more`);
   }
   if (unlisted > 0) output.line(`${unlisted} more are not listed`);
-  const converted = `${counted(migrated.objects, "object")} and ${counted(migrated.rows, "row")}`;
-  output.line(escaped(`keyspace ${keyspace}: checked ${countsText(checked)}; migrate ran for ${converted}`));
-  const verdict = failures === 0 ? "no failures" : counted(failures, "failure");
+  const converted = `${pluralize(migrated.objects, "object")} and ${pluralize(migrated.rows, "row")}`;
+  output.line(escapeControlChars(`keyspace ${keyspace}: checked ${countsText(checked)}; migrate ran for ${converted}`));
+  const verdict = failures === 0 ? "no failures" : pluralize(failures, "failure");
   const rest = report.isComplete ? "" : "; the check has stopped at the function that does not return";
-  output.line(`${verdict}${warnings === 0 ? "" : `, ${counted(warnings, "warning")}`}${rest}`);
+  output.line(`${verdict}${warnings === 0 ? "" : `, ${pluralize(warnings, "warning")}`}${rest}`);
 }
 
 function countsText({ objects, rows, work }: RehearsalReport["checked"]): string {
-  return `${counted(objects, "object")}, ${counted(rows, "row")} and ${counted(work, "waiting task")}`;
+  return `${pluralize(objects, "object")}, ${pluralize(rows, "row")} and ${pluralize(work, "waiting task")}`;
 }

@@ -5,12 +5,12 @@ import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { FAILED_CALLS_KEPT } from "../../../shared/objects/operations.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { type HostNames, hostNames } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
-import { checkType, type Named } from "./repair.js";
+import { checkType, type ObjectSelector } from "./repair.js";
 
 export interface ErrorFlags {
   readonly command?: string;
@@ -28,7 +28,7 @@ const SEEN_MAX = 200_000;
  * Prints the failures of objects. The exit code is 1 if a shard or host did not answer, so that an empty list is not
  * taken for good news.
  */
-export function showErrors(call: Call, { keyspace, type, key }: Named, flags: ErrorFlags): Promise<number> {
+export function showErrors(call: Call, { keyspace, type, key }: ObjectSelector, flags: ErrorFlags): Promise<number> {
   const { output } = call;
   return withKeyspace(call, keyspace, async (client) => {
     const ask = (): Promise<FailureReport> => client.errors({ type, key, name: flags.command });
@@ -46,7 +46,7 @@ export function showErrors(call: Call, { keyspace, type, key }: Named, flags: Er
         all > length ? `${all} (${length} shown: name a type and a key for others)` : `${all}`;
       const lost = givenUpCount === 0 ? "" : `; effects given up: ${count(givenUpCount, givenUp)}`;
       output.line(`failing tasks: ${count(failingCount, failing)}${lost}; recent failed calls: ${calls.length}`);
-      for (const reason of unanswered) output.note(escaped(`no answer from ${reason}`));
+      for (const reason of unanswered) output.note(escapeControlChars(`no answer from ${reason}`));
     }
     return unanswered.length === 0 ? EXIT.ok : EXIT.failed;
   });
@@ -78,7 +78,7 @@ async function follow({ output }: Call, first: Following, signal: AbortSignal | 
     // Remember the failures of a silent shard or host, so that they are not printed again when it answers.
     seen = new Set([...(unanswered.length > 0 ? [...seen].slice(-SEEN_MAX) : []), ...all.map(idOf)]);
     for (const reason of unanswered)
-      if (!silent.includes(sourceOf(reason))) output.note(escaped(`no answer from ${reason}`));
+      if (!silent.includes(sourceOf(reason))) output.note(escapeControlChars(`no answer from ${reason}`));
     silent = unanswered.map(sourceOf);
     await sleep(POLL_MS);
   }
@@ -134,7 +134,7 @@ export function failureLines(failure: ObjectFailure, named: HostNames): string[]
     `  ${text ? "logged as " : ""}${error}`,
     `  ${where.filter(Boolean).join(", ")}${failures === undefined ? "" : `; failures: ${failures}, ${next}`}`,
   ];
-  return lines.flatMap((line) => (line ? escaped(line) : []));
+  return lines.flatMap((line) => (line ? escapeControlChars(line) : []));
 }
 
 /** Formats a call as `object call` takes it, for example `cancel ["late"]`. */

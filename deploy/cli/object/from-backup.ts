@@ -1,10 +1,10 @@
 /** `object export --from`: reads the objects of a keyspace from a backup, without masters or hosts. */
 
-import { readStoredObjects, readStoredWork, type StoredWork } from "../../../nodehost/backups.js";
+import { readSnapshotInventory, readStoredObjects, type SnapshotInventory } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
 import type { Call } from "../common/call.js";
@@ -26,11 +26,11 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
   const { keyspace, type, force, directory } = selection;
   const backup = await StoredBackup.open(call, selection.from);
   backup.demandComplete(call, force);
-  const works = new Map<ShardId, StoredWork>();
+  const works = new Map<ShardId, SnapshotInventory>();
   for (const shardId of keyspaceIn(backup, await backup.masters(), keyspace).shardIds) {
     await backup.verify(shardId);
     if (!(await backup.holdsObjects(shardId))) throw invalid(`keyspace ${keyspace} of the backup holds no objects`);
-    works.set(shardId, await backup.checked(shardId, () => readStoredWork(backup.snapshot(shardId).payload())));
+    works.set(shardId, await backup.checked(shardId, () => readSnapshotInventory(backup.snapshot(shardId).payload())));
   }
   const types = [...new Set([...works.values()].flatMap((work) => [...work.types]))].sort();
   if (type !== undefined && !types.includes(type)) {
@@ -38,12 +38,12 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
   }
   const messages = [...works.values()].reduce((sum, work) => sum + work.messages, 0);
   if (messages > 0 && !force) {
-    const what = `${counted(messages, "message of the backup has", "messages of the backup have")} not run yet, and the export would lack them`;
+    const what = `${pluralize(messages, "message of the backup has", "messages of the backup have")} not run yet, and the export would lack them`;
     throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
   const effects = [...works.values()].reduce((sum, work) => sum + work.effects, 0);
   if (effects > 0 && !force) {
-    const what = `${counted(effects, "effect of the backup has", "effects of the backup have")} not finished, and the export would lack them`;
+    const what = `${pluralize(effects, "effect of the backup has", "effects of the backup have")} not finished, and the export would lack them`;
     throw new OpError("DL_ERR_UNSAFE", `${what}: add --force, or use restore --as, which keeps them`);
   }
   return (async function* records() {

@@ -15,7 +15,7 @@ import {
 import { slotOf } from "../../../shared/codec/slots.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { ShowProgress } from "../common/progress.js";
 import { readObjectLines } from "./lines.js";
 
@@ -66,7 +66,7 @@ export class ImportFile {
     const seen = new SeenObjects();
     for await (const { record, number } of readObjectLines(this.#file)) {
       this.#number = number;
-      this.#progress?.(() => `checked ${counted(this.checked, "object")} so far`);
+      this.#progress?.(() => `checked ${pluralize(this.checked, "object")} so far`);
       types.add(record.type);
       const isObject = record.state !== undefined;
       if (!this.#isChosen(record)) {

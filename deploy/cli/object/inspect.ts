@@ -3,7 +3,7 @@
 import { isRefusal, type ObjectInspection, valueFromJson, valueToJson } from "../../../nodehost/objects.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { hostNames } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
@@ -31,13 +31,13 @@ export async function getObject(call: Call, { keyspace, type, key }: NamedObject
   });
   if (output.json) output.line(valueToJson({ keyspace, ...object }));
   else if (isThere(object)) printObject(output, object, await hostNames(call.admin));
-  else output.note(escaped(`${type} ${JSON.stringify(key)} not found in keyspace ${keyspace}`));
+  else output.note(escapeControlChars(`${type} ${JSON.stringify(key)} not found in keyspace ${keyspace}`));
   return isThere(object) ? EXIT.ok : EXIT.failed;
 }
 
 function printObject(output: Output, object: ObjectInspection, named: (hostId: string) => string): void {
   const { type, key, shardId, wakeAt, waiting, waitingCount, failing, failingCount } = object;
-  const line = (name: string, text: string): void => output.line(`${name.padEnd(9)}${escaped(text)}`);
+  const line = (name: string, text: string): void => output.line(`${name.padEnd(9)}${escapeControlChars(text)}`);
   const count = (all: number, shown: number): string => `${all}${all > shown ? `; the first ${shown} follow` : ""}`;
   line("object", `${type} ${JSON.stringify(key)}, in shard ${shardId}`);
   if (object.exists) {
@@ -58,10 +58,10 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
   if (effectCount > 0) line("effects", count(effectCount, effects.length));
   for (const effect of effects) {
     const attempts = effect.attempts === undefined ? "" : `, attempts: ${effect.attempts}`;
-    output.line(`  ${escaped(`${callText(effect)}  id ${effect.id}, ${effect.state}${attempts}`)}`);
+    output.line(`  ${escapeControlChars(`${callText(effect)}  id ${effect.id}, ${effect.state}${attempts}`)}`);
   }
   line("waiting", count(waitingCount, waiting.length));
-  for (const message of waiting) output.line(`  ${escaped(callText(message))}`);
+  for (const message of waiting) output.line(`  ${escapeControlChars(callText(message))}`);
   line("failing", count(failingCount, failing.length));
   for (const text of failing.flatMap((task) => failureLines(task, named))) output.line(`  ${text}`);
   const { givenUp = [], givenUpCount = 0 } = object;
@@ -95,7 +95,7 @@ export async function callObject(call: Call, named: NamedObject, method: string,
     output.line(
       output.json
         ? valueToJson({ ...named, method, refusal, data })
-        : escaped(`refused: ${refusal} ${valueToJson(data)}`),
+        : escapeControlChars(`refused: ${refusal} ${valueToJson(data)}`),
     );
     return EXIT.failed;
   }

@@ -3,14 +3,14 @@
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
-import { isDryRun, orderCode } from "../admin/changes.js";
+import { pluralize } from "../../../shared/text/count.js";
+import { confirmationExitCode, isDryRun } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { typesOf, withKeyspace } from "../common/objects.js";
 
 /** The arguments of an `object` subcommand. An omitted type or key selects all. */
-export interface Named {
+export interface ObjectSelector {
   readonly keyspace: string;
   readonly type: string | undefined;
   readonly key: string | undefined;
@@ -35,19 +35,27 @@ export async function listObjects(call: Call, keyspace: string, type: string, fl
   await withType(call, { keyspace, type, key: undefined }, async (client) => {
     for await (const key of client.storedKeys(type, flags.prefix, flags.refused)) {
       if (call.output.json) keys.push(key);
-      else call.output.line(escaped(key));
+      else call.output.line(escapeControlChars(key));
     }
   });
   if (call.output.json) call.output.object({ keyspace, type, keys });
 }
 
-export async function retryTasks(call: Call, named: Named, { command, dryRun = false }: RepairFlags): Promise<void> {
+export async function retryTasks(
+  call: Call,
+  named: ObjectSelector,
+  { command, dryRun = false }: RepairFlags,
+): Promise<void> {
   const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { dryRun }));
   if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
   else call.output.line(`${tasks} failing tasks ${dryRun ? "would run" : "run"} again`);
 }
 
-export async function dropTasks(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
+export async function dropTasks(
+  call: Call,
+  named: ObjectSelector & { type: string },
+  flags: RepairFlags,
+): Promise<number> {
   const options = { waiting: flags.waiting === true, givenUp: flags.givenUp === true, dryRun: isDryRun(flags) };
   const selection = { ...selectionOf(named, flags.command), type: named.type };
   const tasks = await withType(call, named, (client) => client.drop(selection, options));
@@ -59,7 +67,11 @@ export async function dropTasks(call: Call, named: Named & { type: string }, fla
   return finish(call, flags);
 }
 
-export async function removeObjects(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
+export async function removeObjects(
+  call: Call,
+  named: ObjectSelector & { type: string },
+  flags: RepairFlags,
+): Promise<number> {
   const { type, key } = named;
   if ((key === undefined) !== (flags.all === true)) {
     throw invalid("give either the key of an object, or --all for the whole type");
@@ -70,21 +82,25 @@ export async function removeObjects(call: Call, named: Named & { type: string },
   if (call.output.json) call.output.object({ ...named, removed: objects, dropped: tasks, dryRun });
   else
     call.output.line(
-      `${dryRun ? "would remove" : "removed"} ${counted(objects, "object")}, and ${counted(tasks, "task")}`,
+      `${dryRun ? "would remove" : "removed"} ${pluralize(objects, "object")}, and ${pluralize(tasks, "task")}`,
     );
   return finish(call, flags);
 }
 
-function selectionOf({ type, key }: Named, name: string | undefined): TaskSelection {
+function selectionOf({ type, key }: ObjectSelector, name: string | undefined): TaskSelection {
   return { type, key, name };
 }
 
 function finish({ output }: Call, flags: RepairFlags): number {
   if (isDryRun(flags) && !output.json) output.note("nothing was changed: add --yes to confirm");
-  return orderCode(flags);
+  return confirmationExitCode(flags);
 }
 
-function withType<T>(call: Call, { keyspace, type }: Named, use: (client: ObjectClient) => Promise<T>): Promise<T> {
+function withType<T>(
+  call: Call,
+  { keyspace, type }: ObjectSelector,
+  use: (client: ObjectClient) => Promise<T>,
+): Promise<T> {
   return withKeyspace(call, keyspace, async (client) => {
     if (type !== undefined) await checkType(client, type);
     return await use(client);

@@ -7,7 +7,7 @@ import { collection, defineObject, type ObjectRecord, valueToJson } from "../../
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
-import { PAGE } from "../../../shared/objects/operations.js";
+import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { DEPTH_MAX, EXACT, encodeWith } from "../../../shared/objects/value.js";
 import { all } from "../../../test/kit/data-model.js";
 import { fc } from "../../../test/kit/fast-check.js";
@@ -131,7 +131,7 @@ test("states, rows and timer arguments of the greatest size", async () => {
     await checkRoundTrip({
       state: largest(LIMITS.objectStateBytesMax, make, (value) => ({ value })),
       rows: [
-        [1, make(PAGE.bytes - 100)],
+        [1, make(EXPORT_PAGE_LIMITS.bytes - 100)],
         [2, largest(LIMITS.objectRowBytesMax, make)],
       ],
       timers: [..."abcde"].map((name) => [name, largest(LIMITS.objectCallBytesMax, make, (value) => [value])]),
@@ -143,7 +143,7 @@ longTest("the longest line that an export can have", async () => {
   const holes = (units: number): unknown[] => new Array(units);
   await checkRoundTrip({
     state: largest(LIMITS.objectStateBytesMax, holes, (value) => ({ value })),
-    rows: [[1, holes(PAGE.bytes - 100)]],
+    rows: [[1, holes(EXPORT_PAGE_LIMITS.bytes - 100)]],
     timers: [..."abcde"].map((name) => [name, holes(LIMITS.objectCallBytesMax - 1_000)]),
   });
 });

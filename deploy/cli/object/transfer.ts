@@ -9,9 +9,9 @@ import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../..
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { splitList } from "../../../shared/input/host-port.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
-import { escaped } from "../common/escape.js";
+import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { typesOf, withKeyspace } from "../common/objects.js";
 import { progressOn } from "../common/progress.js";
@@ -50,7 +50,7 @@ export async function exportObjects(
   let mark: Mark | undefined;
   const onExported = (): void => {
     exported += 1;
-    progress(() => `exported ${counted(exported, "object")} so far`);
+    progress(() => `exported ${pluralize(exported, "object")} so far`);
   };
   async function* linesOf(records: AsyncIterable<ObjectRecord>): AsyncGenerator<string> {
     for await (const record of records) {
@@ -75,17 +75,17 @@ export async function exportObjects(
       if (messages > 0 && !force) {
         throw new OpError(
           "DL_ERR_UNSAFE",
-          `${counted(messages, "message has", "messages have")} not run yet, and the export would lack them`,
+          `${pluralize(messages, "message has", "messages have")} not run yet, and the export would lack them`,
         );
       }
       const effects = shards.reduce((sum, shard) => sum + (shard.effects ?? 0), 0);
       if (effects > 0 && !force) {
         throw new OpError(
           "DL_ERR_UNSAFE",
-          `${counted(effects, "effect has", "effects have")} not finished, and the export would lack them`,
+          `${pluralize(effects, "effect has", "effects have")} not finished, and the export would lack them`,
         );
       }
-      for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
+      for (const note of orphanNotes(shards, type)) call.output.note(escapeControlChars(note));
       // Include revisions by default only if the keyspace has a change log, because older versions reject the field,
       // and scripts compare exports.
       const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
@@ -94,7 +94,7 @@ export async function exportObjects(
   }
   if (file === undefined) return;
   if (call.output.json) call.output.object({ keyspace, file, exported, ...(mark && { mark }) });
-  else call.output.line(`exported ${counted(exported, "object")} of keyspace ${keyspace} to ${file}`);
+  else call.output.line(`exported ${pluralize(exported, "object")} of keyspace ${keyspace} to ${file}`);
 }
 
 function isArchive(from: string): boolean {
@@ -112,7 +112,7 @@ async function exportArchive(
   onExported: () => void,
 ): Promise<Mark> {
   const { from, keyspace, file, changedAfter } = request;
-  const note = (text: string): void => output.note(escaped(text));
+  const note = (text: string): void => output.note(escapeControlChars(text));
   const onAbsent = ({ type, key }: ObjectName): void => {
     if (output.json && file !== undefined) output.object({ absent: { type, key } });
     else note(`${type} ${JSON.stringify(key)} did not exist at the mark`);
@@ -141,7 +141,7 @@ function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefi
   }
   return [...counts].map(
     ([type, count]) =>
-      `warning: the export has ${counted(count, "object")} of type ${type}, which the hosts' module does not export; ` +
+      `warning: the export has ${pluralize(count, "object")} of type ${type}, which the hosts' module does not export; ` +
       "an import needs a module with this type, or --type to leave them out",
   );
 }
@@ -174,9 +174,9 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
     progressOn(call.output),
   );
   const { output } = call;
-  const warn = (text: string): void => output.note(escaped(`warning: ${text}`));
+  const warn = (text: string): void => output.note(escapeControlChars(`warning: ${text}`));
   const note = (what: string, { type, key }: ObjectName): void =>
-    output.note(escaped(`${what}: ${type} ${JSON.stringify(key)}`));
+    output.note(escapeControlChars(`${what}: ${type} ${JSON.stringify(key)}`));
   const {
     imported,
     skipped,
@@ -199,15 +199,16 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
     output.object({ keyspace, file, ...counts, ...(flags.type !== undefined && { leftOut }) });
     return exitCode;
   }
-  for (const { type, key } of conflicts) output.line(escaped(`not replaced: ${type} ${JSON.stringify(key)}`));
+  for (const { type, key } of conflicts)
+    output.line(escapeControlChars(`not replaced: ${type} ${JSON.stringify(key)}`));
   for (const object of droppedWork) note("dropped unfinished effects or awaited replies", object);
   const why = replace
     ? "were changed meanwhile, or occur twice in the file, or were written by an interrupted run"
     : "exist already and were left unchanged (a repeated import needs no --replace; use it only to overwrite them)";
   const parts = [
     dryRun
-      ? `${counted(checked, "object")} can be imported into keyspace ${keyspace}`
-      : `imported ${counted(imported, "object")} into keyspace ${keyspace}`,
+      ? `${pluralize(checked, "object")} can be imported into keyspace ${keyspace}`
+      : `imported ${pluralize(imported, "object")} into keyspace ${keyspace}`,
     conflicts.length > 0 &&
       `${conflicts.length} no longer have the revision in ifRevision: export and correct them again`,
     skipped > conflicts.length && `${skipped - conflicts.length} ${why}`,

@@ -9,7 +9,7 @@ import { isObjectApp, isObjectDefinition, objectApp } from "../../../nodehost/ob
 import { errorText, OpError } from "../../../shared/errors.js";
 import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { CREATE_ON_DISK } from "../../../shared/types/storage.js";
-import { AS_MAIN, MAIN } from "../../server/names.js";
+import { MAIN, MAIN_APP_PREFIX } from "../../server/names.js";
 import { withOnError } from "./module-errors.js";
 import { isTypeScript, nearestFile } from "./project-files.js";
 import { isOwnFrame } from "./stray-errors.js";
@@ -23,9 +23,9 @@ export async function loadApps(wanted: readonly string[]): Promise<App[]> {
   const apps = new Map<string, App>();
   // Remove duplicates, because a module may be both listed in the configuration file and given as a flag.
   for (const word of new Map(wanted.map((word) => [builtin.has(word) ? word : resolve(word), word])).values()) {
-    const isMain = word.startsWith(AS_MAIN) && !existsSync(word);
+    const isMain = word.startsWith(MAIN_APP_PREFIX) && !existsSync(word);
     const app = isMain
-      ? await mainApp(word.slice(AS_MAIN.length))
+      ? await mainApp(word.slice(MAIN_APP_PREFIX.length))
       : (builtin.get(word) ?? (await appOfFile(word, [...builtin.keys()])));
     if (apps.has(app.name)) throw new OpError("DL_ERR_APP_INVALID", `${word}: app "${app.name}" is already registered`);
     apps.set(app.name, app);

@@ -9,7 +9,7 @@ import type { ProcessLifecycle } from "./process-lifecycle.js";
  * Calls each app's `onHostStart`, one after the other. If a call throws, logs its stack and rejects with
  * DL_ERR_APP_INVALID. A shutdown ends the wait, also for an app that ignores its signal.
  */
-export async function startApps(
+export async function runHostStartHooks(
   apps: readonly App[],
   lifecycle: ProcessLifecycle,
   context: Omit<HostStartContext, "signal">,

@@ -15,12 +15,12 @@ const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/
 const MORE = 32;
 
 /** Generated code, and the `mappings` field of its source map. */
-export interface Mapped {
+export interface MappedCode {
   readonly code: string;
   readonly mappings: string;
 }
 
-export function inlineNames({ code, mappings }: Mapped): Mapped {
+export function inlineNames({ code, mappings }: MappedCode): MappedCode {
   const mapped = mappings.split(";");
   const lines = code.split("\n").map((line, at) => {
     const columns = [...line.matchAll(CALL)].map(({ index }) => index);

@@ -10,15 +10,15 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { discoverDeployment, readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
-import { type Bus, publicServer, signedBus } from "../../../shared/bus/index.js";
+import { type Bus, serverWithoutCredentials, signedBus } from "../../../shared/bus/index.js";
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { parseHostPort, portAbove } from "../../../shared/input/host-port.js";
+import { parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
 import { securityOf } from "../../server/settings.js";
 import { askStatus } from "./find-shard-zero.js";
-import { busOf } from "./process-setup.js";
+import { connectBus } from "./process-setup.js";
 
 const ASK_BUS_MS = 2_000;
 const PAUSE_MS = 250;
@@ -34,7 +34,7 @@ export interface JoinOptions {
   readonly note: (text: string) => void;
 }
 
-export interface Joined {
+export interface JoinedDeployment {
   /** The caller closes it. */
   readonly bus: Bus;
   readonly deploymentId: number;
@@ -52,7 +52,7 @@ interface Answer {
  * Determines the deployment id, and connects to NATS. Rejects with DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_INVALID_CONFIG or
  * DL_ERR_ABORTED.
  */
-export async function joinMasters(options: JoinOptions): Promise<Joined> {
+export async function joinMasters(options: JoinOptions): Promise<JoinedDeployment> {
   const { values, env, hasNats } = options;
   const stored = (await readIdentity(createRealFiles(), values.data))?.deploymentId;
   const masters = new Masters(options);
@@ -60,7 +60,7 @@ export async function joinMasters(options: JoinOptions): Promise<Joined> {
   const answer = known === undefined ? await untilNamed(options, masters) : undefined;
   const deploymentId = known ?? answer?.deploymentId ?? 0;
   if (hasNats || values.masters === undefined) {
-    return { bus: busOf(values, env, "nodehost"), deploymentId, onOpen: () => {} };
+    return { bus: connectBus(values, env, "nodehost"), deploymentId, onOpen: () => {} };
   }
   const path = join(values.data, SERVERS_FILE);
   const first = stored === undefined ? (answer?.servers ?? (await masters.serversOf(deploymentId))) : readServers(path);
@@ -77,7 +77,7 @@ export async function joinMasters(options: JoinOptions): Promise<Joined> {
     remember();
     return [...new Set([...named, ...defaults])];
   };
-  const bus = busOf({ ...values, nats: [...first, ...defaults] }, env, "nodehost", findServers);
+  const bus = connectBus({ ...values, nats: [...first, ...defaults] }, env, "nodehost", findServers);
   const onOpen = (): void => {
     isOpen = true;
     remember();
@@ -98,7 +98,7 @@ async function untilNamed({ values, env, signal, note }: JoinOptions, masters: M
     while (!signal.aborted) {
       const answer = await masters.ask();
       if (answer !== undefined) return answer;
-      bus ??= busOf(values, env, "nodehost");
+      bus ??= connectBus(values, env, "nodehost");
       try {
         const signed = signedBus(bus, { mutualTls, signatures: values.controlSignatures, env });
         const deploymentId = await discoverDeployment(signed, env, { timeoutMs: ASK_BUS_MS, signal });
@@ -130,7 +130,7 @@ class Masters {
   #lastWarning = "";
 
   constructor({ values, env }: JoinOptions) {
-    this.apiAddresses = (values.masters ?? []).map((address) => portAbove(address, 1));
+    this.apiAddresses = (values.masters ?? []).map((address) => withPortOffset(address, 1));
     this.#env = env;
     this.#access = new Access({ tls: values.masters === undefined ? undefined : securityOf(values)?.mutualTls });
   }
@@ -170,7 +170,10 @@ class Masters {
         const status = await askStatus(address, this.#access);
         if (status === undefined) return [];
         const master = parseHostPort(address)?.host;
-        const servers = status.natsServers.flatMap((server) => [publicServer(server, master), publicServer(server)]);
+        const servers = status.natsServers.flatMap((server) => [
+          serverWithoutCredentials(server, master),
+          serverWithoutCredentials(server),
+        ]);
         return [{ deploymentId: status.deploymentId, servers: servers.filter((server) => server !== undefined) }];
       }),
     );
@@ -186,7 +189,7 @@ function readServers(path: string): string[] {
   try {
     return readFileSync(path, "utf8")
       .split("\n")
-      .flatMap((line) => publicServer(line) ?? []);
+      .flatMap((line) => serverWithoutCredentials(line) ?? []);
   } catch {
     return [];
   }

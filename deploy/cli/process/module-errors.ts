@@ -26,7 +26,7 @@ export function withOnError(app: App, exported: object): App {
  * Combines the `onError` handlers of all apps. Each handler gets the errors of its module's object types, and every
  * handler gets the errors that name no type.
  */
-export function onErrorOf(apps: readonly App[]): ErrorHandler | undefined {
+export function combineErrorHandlers(apps: readonly App[]): ErrorHandler | undefined {
   const trackers = apps.flatMap((app): Tracker[] => Reflect.get(app, TRACKER) ?? []);
   if (trackers.length === 0) return undefined;
   return (error, source) => {

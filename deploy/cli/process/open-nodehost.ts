@@ -10,9 +10,9 @@ import { openHost, openObjectsPort } from "../../server/host.js";
 import { startHttp } from "../../server/http-server.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "./apps.js";
-import { startApps } from "./host-start.js";
+import { runHostStartHooks } from "./host-start.js";
 import { joinMasters } from "./join-masters.js";
-import { onErrorOf } from "./module-errors.js";
+import { combineErrorHandlers } from "./module-errors.js";
 import type { ProcessLifecycle } from "./process-lifecycle.js";
 import { listenOption, processEnv } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
@@ -82,7 +82,7 @@ export async function openNodeHost({
     options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: lifecycle.fatal },
     master: { nats: bus, controlSignatures: values.controlSignatures },
     calls: {
-      onError: onErrorOf(apps),
+      onError: combineErrorHandlers(apps),
       showErrors: process.env["NODE_ENV"] === "development",
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
     },
@@ -91,7 +91,7 @@ export async function openNodeHost({
       const readiness = opened.watchReadiness(() => bus.status().connected);
       late.readiness = readiness;
       void readiness.whenReady.then(onCaughtUp);
-      if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(env, onErrorOf(apps)));
+      if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(env, combineErrorHandlers(apps)));
       const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
       lifecycle.defer(() => closeHost(opened, env, { rttMs: values.rttMs, timeoutMs }));
     },
@@ -100,7 +100,7 @@ export async function openNodeHost({
   onOpen();
   const objectsAddress = await openObjectsPort(host, values, (close) => lifecycle.defer(close));
   const objects = objectsAddress === undefined ? {} : { objectsAddress };
-  await startApps(apps, lifecycle, { host, logger: env.logger, metrics: registry.promRegistry });
+  await runHostStartHooks(apps, lifecycle, { host, logger: env.logger, metrics: registry.promRegistry });
   lifecycle.becomeReady();
   const { hostId, raftAddress, apiAddress } = host;
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);

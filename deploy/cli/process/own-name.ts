@@ -7,7 +7,7 @@
  * Invariant: a port is opened to other machines automatically only if it requires a certificate.
  */
 import { lookup } from "node:dns/promises";
-import { publicServer } from "../../../shared/bus/server-address.js";
+import { serverWithoutCredentials } from "../../../shared/bus/server-address.js";
 import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
@@ -68,6 +68,6 @@ export async function withReachablePorts<Values extends MasterConfig | NodeHostC
 
 /** The machines of the masters and of the NATS servers. */
 function peersOf(values: MasterConfig | NodeHostConfig): string[] {
-  const servers = values.nats.flatMap((server) => publicServer(server)?.split("://")[1] ?? []);
+  const servers = values.nats.flatMap((server) => serverWithoutCredentials(server)?.split("://")[1] ?? []);
   return [...new Set([...(values.masters ?? []), ...servers].flatMap((address) => parseHostPort(address)?.host ?? []))];
 }

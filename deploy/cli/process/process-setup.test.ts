@@ -8,11 +8,11 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { credsAuthenticator } from "nats";
 import { Access } from "../../../shared/access/index.js";
-import { natsAccess } from "../../../shared/bus/index.js";
+import { loadNatsCredentials } from "../../../shared/bus/index.js";
 import { loadConfig } from "../../../shared/config/index.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { busOf, openAddresses } from "./process-setup.js";
+import { connectBus, unprotectedAddresses } from "./process-setup.js";
 
 const directory = mkdtempSync(join(tmpdir(), "drumline-setup-"));
 after(() => rmSync(directory, { recursive: true }));
@@ -48,10 +48,10 @@ const CREDS = [
 
 test("NATS credentials are read with any line endings, nkey seeds also between other lines", () => {
   for (const end of ["\n", "\r\n"]) {
-    const { creds = "" } = natsAccess({ ...NONE, natsCreds: file("creds", CREDS, end) });
+    const { creds = "" } = loadNatsCredentials({ ...NONE, natsCreds: file("creds", CREDS, end) });
     assert.deepEqual(Object(credsAuthenticator(new TextEncoder().encode(creds))("nonce")).jwt, "eyJ0.eyJq.c2ln");
     for (const lines of [[seed], ["# of host 1", seed], CREDS.slice(-3)]) {
-      assert.equal(natsAccess({ ...NONE, natsNkey: file("nkey", lines, end) }).nkeySeed, seed);
+      assert.equal(loadNatsCredentials({ ...NONE, natsNkey: file("nkey", lines, end) }).nkeySeed, seed);
     }
   }
 });
@@ -79,7 +79,7 @@ test("a renewed creds file counts from the next connection on, and a missing one
     natsCreds,
     nats: `nats://127.0.0.1:${(server.address() as AddressInfo).port}`,
   };
-  const bus = busOf(loadConfig("nodehost", { flags, env: {}, file: undefined }).values, createSteadyEnv(), "host");
+  const bus = connectBus(loadConfig("nodehost", { flags, env: {}, file: undefined }).values, createSteadyEnv(), "host");
   t.after(() => bus.close());
   await eventually("three attempts", () => logins.length >= 3);
   assert.deepEqual(logins.slice(0, 3), [CREDS[1], renewed[1], renewed[1]]);
@@ -88,7 +88,7 @@ test("a renewed creds file counts from the next connection on, and a missing one
 test("invalid credential files for NATS are refused at the start, and never quoted", () => {
   const refuses = (settings: Partial<typeof NONE> | object, expected: RegExp): void => {
     assert.throws(
-      () => natsAccess({ ...NONE, ...settings }),
+      () => loadNatsCredentials({ ...NONE, ...settings }),
       (error) => {
         assert.match(String(error), expected);
         assert.doesNotMatch(String(error), /hunter2/);
@@ -104,7 +104,7 @@ test("invalid credential files for NATS are refused at the start, and never quot
 
 test("TLS towards NATS: with a CA, from the first byte, or both", () => {
   const natsCa = file("ca.crt", ["-----BEGIN CERTIFICATE-----"]);
-  const of = (settings: object) => natsAccess({ ...NONE, ...settings }).tls;
+  const of = (settings: object) => loadNatsCredentials({ ...NONE, ...settings }).tls;
   assert.equal(of({}), undefined);
   assert.deepEqual(of({ natsCa }), { caFile: natsCa, handshakeFirst: false });
   assert.deepEqual(of({ natsTlsFirst: true }), { handshakeFirst: true });
@@ -113,7 +113,7 @@ test("TLS towards NATS: with a CA, from the first byte, or both", () => {
 
 test("answers over NATS arrive below the configured prefix", () => {
   const of = (natsInboxPrefix: string) =>
-    natsAccess(
+    loadNatsCredentials(
       loadConfig("nodehost", { flags: { data: "d", ports: 7500, natsInboxPrefix }, env: {}, file: undefined }).values,
     );
   assert.equal(of("_INBOX.host1").inboxPrefix, "_INBOX.host1");
@@ -125,7 +125,7 @@ test("answers over NATS arrive below the configured prefix", () => {
 test("listeners beyond this machine without certificates are named in a warning", () => {
   const of = (flags: object): readonly string[] => {
     const sources = { flags: { data: "d", ports: 7500, ...flags }, env: {}, file: undefined };
-    return openAddresses(loadConfig("nodehost", sources).values);
+    return unprotectedAddresses(loadConfig("nodehost", sources).values);
   };
   assert.deepEqual(of({}), []);
   assert.deepEqual(of({ listenHost: "0.0.0.0" }), ["0.0.0.0:7500"]);

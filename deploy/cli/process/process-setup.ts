@@ -12,7 +12,7 @@ import { loggerOf } from "./logger.js";
 export function processEnv(output: Output, settings: MasterConfig | NodeHostConfig, logFields = {}): ProcessEnv {
   const registry = new ProcessMetrics();
   const logger = loggerOf(output, settings.logLevel).child(logFields);
-  const open = openAddresses(settings);
+  const open = unprotectedAddresses(settings);
   if (open.length > 0) {
     const what =
       "anyone who can reach these addresses has full access: there are no certificates (tlsCa, tlsCert, tlsKey)";
@@ -27,7 +27,7 @@ export interface ProcessEnv {
 }
 
 /** Addresses for Raft and gRPC that other machines can reach although no certificates are configured. */
-export function openAddresses(settings: MasterConfig | NodeHostConfig): readonly string[] {
+export function unprotectedAddresses(settings: MasterConfig | NodeHostConfig): readonly string[] {
   if (settings.tlsCert !== undefined) return [];
   const { raftAddress, apiAddress } = addressesOf(settings);
   const raft = listenOption(settings, raftAddress).listenAddress ?? raftAddress;
@@ -39,7 +39,7 @@ function isLocal(address: string): boolean {
 }
 
 /** Connects to the NATS servers of these settings; see `connectNats`. */
-export function busOf(
+export function connectBus(
   settings: MasterConfig | NodeHostConfig,
   env: Env,
   name: string,

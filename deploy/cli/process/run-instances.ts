@@ -3,7 +3,7 @@
  * ready lines; the hosts write their logs themselves. No host outlives this process.
  */
 import type { NodeHostConfig } from "../../../shared/config/index.js";
-import { warnOfHeaps } from "../../../shared/env/heap.js";
+import { warnIfHeapsExceedMemory } from "../../../shared/env/heap.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import {
   instanceAddress,
@@ -20,7 +20,7 @@ import { ProcessLifecycle } from "./process-lifecycle.js";
 /** The program of one instance. Its input is an InstanceInput. */
 export const INSTANCE_PROGRAM = new URL("./instance-program.js", import.meta.url);
 /** Grace period after `shutdownTimeout`. A host that has not exited by then is killed. */
-export const EXIT_MS = 5_000;
+export const EXIT_GRACE_MS = 5_000;
 
 export interface InstanceInput {
   readonly json: boolean;
@@ -37,10 +37,10 @@ export async function runInstances(
 ): Promise<never> {
   const logger = loggerOf(output, values.logLevel);
   const lifecycle = new ProcessLifecycle(output.json, logger);
-  const limitMs = values.shutdownTimeout + EXIT_MS;
-  return await lifecycle.run(limitMs + EXIT_MS, async () => {
+  const limitMs = values.shutdownTimeout + EXIT_GRACE_MS;
+  return await lifecycle.run(limitMs + EXIT_GRACE_MS, async () => {
     const input: InstanceInput = { json: output.json, values, hasNats };
-    warnOfHeaps(count, logger);
+    warnIfHeapsExceedMemory(count, logger);
     const supervisor = new Supervisor({
       count,
       data: input,

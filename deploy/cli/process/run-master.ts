@@ -5,7 +5,7 @@
  */
 
 import { existsSync } from "node:fs";
-import { type AdminService, PlannerRounds, startAdminService } from "../../../master/api/index.js";
+import { type AdminService, PlannerModulePoller, startAdminService } from "../../../master/api/index.js";
 import { createDashboard, type MasterPage } from "../../../master/dashboard/index.js";
 import { deriveTiming } from "../../../master/detect/index.js";
 import {
@@ -15,7 +15,12 @@ import {
   type ScheduleOptions,
   Schedules,
 } from "../../../master/loop/index.js";
-import { identify, type KnownMasters, type MasterMember, SPARE_POLL_MS } from "../../../master/members/index.js";
+import {
+  decideMasterStart,
+  type KnownMasters,
+  type MasterMember,
+  SPARE_POLL_MS,
+} from "../../../master/members/index.js";
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { BusStatus } from "../../../shared/bus/port.js";
@@ -23,9 +28,9 @@ import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shar
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { portAbove, withPortOf } from "../../../shared/input/host-port.js";
+import { withPortOf, withPortOffset } from "../../../shared/input/host-port.js";
 import { startHttp } from "../../server/http-server.js";
-import { type Scrapes, updateMasterMetrics } from "../../server/master-metrics.js";
+import { type MetricsScrapeState, updateMasterMetrics } from "../../server/master-metrics.js";
 import { type Security, securityOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
@@ -35,7 +40,7 @@ import { loggerOf } from "./logger.js";
 import { withReachablePorts } from "./own-name.js";
 import { PlannerProcess } from "./planner-process.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
-import { busOf, listenOption, processEnv } from "./process-setup.js";
+import { connectBus, listenOption, processEnv } from "./process-setup.js";
 
 export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
   const { assumeNew, ...settings } = flags;
@@ -51,17 +56,17 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   const mutualTls = securityOf(values)?.mutualTls;
   const ask = (spareAddress = "") =>
     askMasters(
-      all.map((address) => portAbove(address, 1)),
+      all.map((address) => withPortOffset(address, 1)),
       values.deploymentId,
       new Access({ tls: mutualTls }),
       { spareAddress },
     );
-  // `identify` runs before anything is created, and throws if this directory must not become a master. So such a
-  // directory stays empty.
+  // `decideMasterStart` runs before anything is created, and throws if this directory must not become a master. So such
+  // a directory stays empty.
   const identity = await readIdentity(createRealFiles(), values.data);
   const isSpare = identity === undefined && spares.includes(raftAddress);
   const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
-  if (identity === undefined) identify({ raftAddress, dataDir: values.data, initial: members }, [], known);
+  if (identity === undefined) decideMasterStart({ raftAddress, dataDir: values.data, initial: members }, [], known);
   const lifecycle = new ProcessLifecycle(output.json, logger);
   const context = {
     output,
@@ -118,8 +123,8 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const addresses = addressesOf(values);
   const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
   const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};
-  const scrapes: Scrapes = {};
-  const bus = busOf(values, env, `master-${raftAddress}`);
+  const scrapes: MetricsScrapeState = {};
+  const bus = connectBus(values, env, `master-${raftAddress}`);
   // Close the bus in any case, because its connection would keep the process alive after a failed start.
   lifecycle.defer(() => bus.close());
   const { mutualTls, tokenFile }: Partial<Security> = securityOf(values) ?? {};
@@ -164,7 +169,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   lifecycle.defer(() => master.close());
   const { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead } = values;
   const settings = { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead };
-  const address = listen.apiAddress ?? portAbove(listen.listenAddress ?? raftAddress, 1);
+  const address = listen.apiAddress ?? withPortOffset(listen.listenAddress ?? raftAddress, 1);
   const apiSecurity = mutualTls === undefined ? {} : { security: { mutualTls, tokenFile } };
   const api = await startAdminService({
     backupDir: values.backupDir,
@@ -215,7 +220,7 @@ function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string 
   if (path !== undefined && !existsSync(path)) {
     master.options.env.logger.warn({ planner: path }, "the planner module does not exist: copy it to this master");
   }
-  const rounds = new PlannerRounds(master, path === undefined ? undefined : new PlannerProcess(path));
+  const rounds = new PlannerModulePoller(master, path === undefined ? undefined : new PlannerProcess(path));
   lifecycle.defer(async () => rounds.close());
 }
 
@@ -228,7 +233,7 @@ function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddr
   const offset = portOf(httpAddress) - portOf(raftAddress);
   return all.map((master) => ({
     raftAddress: master.raftAddress,
-    origin: `http://${portAbove(master.raftAddress, offset)}`,
+    origin: `http://${withPortOffset(master.raftAddress, offset)}`,
   }));
 }
 
@@ -251,7 +256,7 @@ export function masterMembers(values: MasterConfig): MasterMember[] {
     throw new OpError("DL_ERR_INVALID_CONFIG", "masters is missing; `drumline init` writes it");
   }
   return values.masters.map((raftAddress, at) => {
-    return { replicaId: at + 1, raftAddress, apiAddress: portAbove(raftAddress, 1) };
+    return { replicaId: at + 1, raftAddress, apiAddress: withPortOffset(raftAddress, 1) };
   });
 }
 

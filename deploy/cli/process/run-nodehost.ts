@@ -5,7 +5,12 @@
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { instancePort, instancesForMachine, lastInstance, refuseFewer } from "../../../shared/instances/index.js";
+import {
+  checkNoInstanceDropped,
+  highestInstanceWithData,
+  instancePort,
+  instancesForMachine,
+} from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { loggerOf } from "./logger.js";
@@ -49,8 +54,8 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
  * move to a machine with fewer cores. An explicit number is rejected if it is too low to include them.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
-  if (instances === "auto") return await lastInstance(data, instancesForMachine(), readHostId);
-  await refuseFewer(data, instances, readHostId);
+  if (instances === "auto") return await highestInstanceWithData(data, instancesForMachine(), readHostId);
+  await checkNoInstanceDropped(data, instances, readHostId);
   return instances;
 }
 

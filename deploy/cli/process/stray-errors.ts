@@ -5,7 +5,7 @@
  */
 import { fileURLToPath } from "node:url";
 import type { Env } from "../../../shared/env/env.js";
-import { type ErrorHandler, guardedHandler, isInHandler } from "../../../shared/env/error-tracker.js";
+import { type ErrorHandler, guardedHandler, isInErrorHandler } from "../../../shared/env/error-tracker.js";
 import { logFieldsOf, stackOf } from "../../../shared/text/thrown.js";
 
 /** The package's compiled code, and its sources, which stack traces name when source maps are on. */
@@ -31,14 +31,14 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
   );
   const stop = (): void => void process.off("uncaughtException", onError);
   const onError = (error: unknown, origin: NodeJS.UncaughtExceptionOrigin): void => {
-    if (isOfApplication(stackOf(error), origin)) {
+    if (isApplicationError(stackOf(error), origin)) {
       count.add();
       logger.error(
         { ...logFieldsOf(error), origin },
         "the application left an error unhandled; the host keeps running",
       );
       // An unhandled error of `onError` itself is not passed to it again, or it would loop forever.
-      if (!isInHandler()) track?.(error, { kind: "stray" });
+      if (!isInErrorHandler()) track?.(error, { kind: "stray" });
       return;
     }
     stop();
@@ -57,7 +57,7 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
  * it has interrupted no Drumline function, so the application's code must be at the bottom of the stack. A rejection
  * interrupts nothing, and counts as the application's unless all its frames are Drumline's.
  */
-export function isOfApplication(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
+export function isApplicationError(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));
   const named = frames.filter((frame) => isOwnFrame(frame) || !frame.includes("/node_modules/"));
   if (origin === "unhandledRejection") return named.length === 0 || !named.every(isOwnFrame);

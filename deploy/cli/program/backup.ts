@@ -1,6 +1,6 @@
 /** Definitions of the commands for backups and restores. Other files implement them. */
 import type { Command } from "commander";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "../admin/changes.js";
+import { type AdminRequestFlags, audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
 import type { BackupFlags } from "../backup/backup.js";
 import type { RestoreFlags } from "../backup/restore.js";
@@ -12,7 +12,7 @@ const REASON = ["--reason <text>", "reason, which is recorded and shown to other
 export function addBackupVerbs(program: Command, run: Run): void {
   const backup = program.command("backup").description("create, list and verify backups");
   const load = (): Promise<typeof import("../backup/backup.js")> => import("../backup/backup.js");
-  asBackupVerb(backup.command("create"), run);
+  defineBackupCreateCommand(backup.command("create"), run);
   backup
     .command("wait <id>")
     .description("wait for a backup to finish, and show its progress")
@@ -29,7 +29,7 @@ export function addBackupVerbs(program: Command, run: Run): void {
 }
 
 /** `backup create` and `master backup` are the same command. */
-export function asBackupVerb(command: Command, run: Run): void {
+export function defineBackupCreateCommand(command: Command, run: Run): void {
   command
     .description("back up all shards and the masters' state (shard 0), and verify the backup")
     .option("--to <dir>", "create the backup under this absolute path on the leading master (default: backupDir)")
@@ -64,26 +64,28 @@ function addRestoreVerb(program: Command, run: Run): void {
     );
 }
 
-export function addCopyVerbs(keyspace: Command, run: Run): void {
+export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
   const ordered = (command: Command): Command =>
     command
       .option(...REASON)
       .option("--dry-run", "only show the effect (the default without --yes)")
       .option("--yes", "confirm the change");
-  const change = (name: string, promoteAs: string | undefined, flags: OrderFlags) =>
+  const change = (name: string, promoteAs: string | undefined, flags: AdminRequestFlags) =>
     run(async ({ admin: { backups }, output }) => {
       const options = { dryRun: isDryRun(flags), ...audit(flags) };
       const plan = await (promoteAs === undefined
         ? backups.resume(name, options)
         : backups.promote(name, promoteAs, options));
-      await tell(output, { name: promoteAs ?? name, dryRun: options.dryRun, plan });
-      return confirmedCode(output, flags);
+      await printPlan(output, { name: promoteAs ?? name, dryRun: options.dryRun, plan });
+      return reportConfirmation(output, flags);
     })();
   ordered(keyspace.command("resume <copy>"))
     .description("resume the paused alarms and messages of a keyspace created by `restore --as`")
-    .action((name: string, flags: OrderFlags) => change(name, undefined, flags));
+    .action((name: string, flags: AdminRequestFlags) => change(name, undefined, flags));
   ordered(keyspace.command("promote <copy>"))
     .description("resume a restored keyspace, and turn it into an ordinary keyspace that clients can discover")
     .option("--as <name>", "rename the keyspace, for example to replace a deleted one")
-    .action((name: string, flags: OrderFlags & { readonly as?: string }) => change(name, flags.as ?? name, flags));
+    .action((name: string, flags: AdminRequestFlags & { readonly as?: string }) =>
+      change(name, flags.as ?? name, flags),
+    );
 }

@@ -29,9 +29,9 @@ export function addClusterVerbs(program: Command, run: Run): void {
       .option("--tls-dir <dir>", "certificate directory, which must have the same path on all machines")
       .action((flags: ClusterFlags) =>
         run(async ({ output, configPath }) => {
-          const { giveOrder } = await import("../cluster/found-and-grow.js");
+          const { foundOrGrowCluster } = await import("../cluster/found-and-grow.js");
           const isAttended = process.stdin.isTTY && process.stderr.isTTY && !output.json;
-          await giveOrder(output, kind, flags, { configPath, confirm: isAttended ? confirm : undefined });
+          await foundOrGrowCluster(output, kind, flags, { configPath, confirm: isAttended ? confirm : undefined });
         })(),
       );
   }

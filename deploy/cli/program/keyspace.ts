@@ -3,20 +3,27 @@ import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { bytesText } from "../../../shared/text/size-text.js";
-import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
-import { appWith } from "../../../shared/types/storage.js";
-import { boundOfFlag, type ChangeLogBound } from "../../server/change-log.js";
-import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "../admin/changes.js";
-import { untilCreated, type WaitFlags, waits, withWaitFlags } from "../admin/creation-wait.js";
+import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { appNameForStorage } from "../../../shared/types/storage.js";
+import { type ChangeLogBound, parseChangeLogFlag } from "../../server/change-log.js";
+import {
+  type AdminRequestFlags,
+  adminRequestOptions,
+  audit,
+  isDryRun,
+  printPlan,
+  reportConfirmation,
+} from "../admin/changes.js";
+import { shouldWait, untilCreated, type WaitFlags, withWaitFlags } from "../admin/creation-wait.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";
-import { growthLines, untilGrown } from "../admin/split.js";
+import { growthLines, waitForKeyspaceSplits } from "../admin/split.js";
 import type { Call, Run } from "../common/call.js";
 import { type Output, stateCell } from "../common/output.js";
 import { shardsOfFlag } from "../common/shard-count.js";
 import { given, type MemberFlags, membersOfFlags } from "../common/words.js";
-import { addCopyVerbs } from "./backup.js";
+import { addRestoredKeyspaceCommands } from "./backup.js";
 import { addObjectVerbs } from "./object.js";
 
 interface CreateFlags extends MemberFlags, WaitFlags {
@@ -28,7 +35,7 @@ interface CreateFlags extends MemberFlags, WaitFlags {
   readonly dryRun?: boolean;
 }
 
-interface ChangeFlags extends MemberFlags, OrderFlags {
+interface ChangeFlags extends MemberFlags, AdminRequestFlags {
   readonly force?: boolean;
   readonly changeLog?: string | true;
   readonly shards?: string;
@@ -36,7 +43,7 @@ interface ChangeFlags extends MemberFlags, OrderFlags {
   readonly wait?: boolean;
 }
 
-interface DeleteFlags extends OrderFlags {
+interface DeleteFlags extends AdminRequestFlags {
   readonly shards?: boolean;
 }
 
@@ -99,19 +106,19 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((name: string, flags: DeleteFlags) => run((call) => deleteKeyspace(call, name, flags))());
-  addCopyVerbs(keyspace, run);
+  addRestoredKeyspaceCommands(keyspace, run);
   addObjectVerbs(program, run);
 }
 
 async function createKeyspace(call: Call, name: string, flags: CreateFlags): Promise<void> {
   const { output, admin } = call;
-  const bound = boundOfFlag(flags.changeLog);
+  const bound = parseChangeLogFlag(flags.changeLog);
   if (bound !== undefined && flags.wait === false)
     throw invalid("--change-log must wait for the shards: leave out --no-wait");
   await checkChangeLogLevel(admin, bound);
   const dryRun = flags.dryRun === true;
   const shards = given({ shards: shardsOfFlag(flags.shards), existingShards: flags.existing });
-  const options = { app: appWith(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
+  const options = { app: appNameForStorage(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
   const { created, plan: steps } = await admin.detailed.createKeyspace(name, options);
   const answers = () => untilCreated(call, async () => (await admin.keyspace(name)).shards);
   if (bound !== undefined && !dryRun) await answers();
@@ -121,7 +128,7 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
     if (!dryRun) output.line(`${created ? "created" : "known already:"} keyspace ${name}`);
     for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
   }
-  if (waits(output, flags)) await answers();
+  if (shouldWait(output, flags)) await answers();
 }
 
 /**
@@ -130,7 +137,7 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
  */
 async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
-  const needed = levelNeeded("the change log", "changeLog");
+  const needed = levelNeededMessage("the change log", "changeLog");
   throw new OpError("DL_ERR_VERSION", `${needed}; in a new deployment, wait until its hosts have joined`);
 }
 
@@ -174,9 +181,9 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
   }
   const { app, voters, nonVotings, witnesses, placement, shards } = keyspace;
   const members = [
-    counted(voters, "voter"),
-    counted(nonVotings, "non-voter"),
-    counted(witnesses, "witness", "witnesses"),
+    pluralize(voters, "voter"),
+    pluralize(nonVotings, "non-voter"),
+    pluralize(witnesses, "witness", "witnesses"),
     ...placement,
   ];
   output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
@@ -193,22 +200,22 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
 
 async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Promise<void> {
   const { output, admin } = call;
-  const bound = boundOfFlag(flags.changeLog);
+  const bound = parseChangeLogFlag(flags.changeLog);
   const shards = shardsOfFlag(flags.shards);
   if (shards === undefined && (flags.wait === true || flags.allowPause === true)) {
     throw invalid(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
   }
   const growth = given({ shards, allowPause: flags.allowPause });
-  const change = { ...membersOfFlags(flags), ...growth, force: flags.force === true, ...orderOf(flags) };
+  const change = { ...membersOfFlags(flags), ...growth, force: flags.force === true, ...adminRequestOptions(flags) };
   const dryRun = flags.dryRun === true;
   await checkChangeLogLevel(admin, bound);
   const isOnlyLog = bound !== undefined && Object.keys({ ...membersOfFlags(flags), ...growth }).length === 0;
   const steps = isOnlyLog ? await admin.keyspace(name).then(() => []) : await admin.changeKeyspace(name, change);
   const result = { name, dryRun, plan: [...steps, ...(await setChangeLog(call, name, bound, dryRun))] };
-  await tell(output, result);
+  await printPlan(output, result);
   if (flags.wait !== true || result.dryRun) return;
-  const keyspace = await untilGrown({ output, admin }, name);
-  if (!output.json) output.line(`keyspace ${name} has ${counted(keyspace.shards.length, "shard")}`);
+  const keyspace = await waitForKeyspaceSplits({ output, admin }, name);
+  if (!output.json) output.line(`keyspace ${name} has ${pluralize(keyspace.shards.length, "shard")}`);
 }
 
 /** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */
@@ -216,6 +223,6 @@ async function deleteKeyspace({ output, admin }: Call, name: string, flags: Dele
   const dryRun = isDryRun(flags);
   const options = { deleteShards: flags.shards === true, dryRun, ...audit(flags) };
   const { deleted, plan } = await admin.detailed.deleteKeyspace(name, options);
-  await tell(output, { name, deleted, dryRun, plan });
-  return confirmedCode(output, flags);
+  await printPlan(output, { name, deleted, dryRun, plan });
+  return reportConfirmation(output, flags);
 }

@@ -1,33 +1,33 @@
 /** Definitions of the `drumline master` commands, which manage the masters. Other files implement them. */
 import type { Command } from "commander";
-import { addMaster, type MasterOrderFlags, removeMaster, replaceMaster, showMasters } from "../admin/master-admin.js";
+import { addMaster, type MasterChangeFlags, removeMaster, replaceMaster, showMasters } from "../admin/master-admin.js";
 import type { RecoverFlags } from "../admin/master-recover.js";
 import type { Run } from "../common/call.js";
 import type { Flags } from "../common/settings.js";
-import { asBackupVerb } from "./backup.js";
+import { defineBackupCreateCommand } from "./backup.js";
 
 export function addMasterVerbs(master: Command, run: Run): void {
   ordered(master.command("add <address>"))
     .description("add a master by its Raft address (host:port or port); start it afterwards")
     .option("--wait", "wait until the new master is a voter")
     .option("--yes", "accepted for symmetry with remove and replace; not needed")
-    .action((address: string, flags: MasterOrderFlags) => run((call) => addMaster(call, address, flags))());
+    .action((address: string, flags: MasterChangeFlags) => run((call) => addMaster(call, address, flags))());
   ordered(master.command("remove <address>"))
     .description("remove a master permanently (without --yes: only show the effect, and fail)")
     .option("--yes", "confirm the change")
-    .action((address: string, flags: MasterOrderFlags) => run((call) => removeMaster(call, address, flags))());
+    .action((address: string, flags: MasterChangeFlags) => run((call) => removeMaster(call, address, flags))());
   ordered(master.command("replace <old> [new]"))
     .description("replace a master, at another address, or at the same one after its disk was lost")
     .option("--wait", "wait until the new master is a voter")
     .option("--yes", "confirm the change")
-    .action((old: string, next: string | undefined, flags: MasterOrderFlags) =>
+    .action((old: string, next: string | undefined, flags: MasterChangeFlags) =>
       run((call) => replaceMaster(call, { old, next }, flags))(),
     );
   master
     .command("status")
     .description("show all masters: leader, voters, and how far each has caught up")
     .action(run(showMasters));
-  asBackupVerb(master.command("backup"), run);
+  defineBackupCreateCommand(master.command("backup"), run);
   ordered(master.command("recover"))
     .description("recover after a permanent loss of most masters; pass --data and --ports of the surviving master")
     .option("--from <dir>", "restore this backup of shard 0 into an empty --data")

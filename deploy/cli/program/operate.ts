@@ -1,6 +1,7 @@
 /** Definitions of the commands that query or change a running deployment. Other files implement them. */
 import type { Command } from "commander";
 import {
+  type AdminRequestFlags,
   type AdoptFlags,
   acknowledge,
   adoptShard,
@@ -20,7 +21,6 @@ import {
   maintainHosts,
   moveLeader,
   moveReplica,
-  type OrderFlags,
   releaseShard,
   removeHosts,
   setScheduler,
@@ -43,7 +43,7 @@ import {
 } from "../admin/show.js";
 import { type SplitFlags, splitShard } from "../admin/split.js";
 import type { Run } from "../common/call.js";
-import { idOf } from "../common/words.js";
+import { parseIdArgument } from "../common/words.js";
 import { addBackupVerbs } from "./backup.js";
 
 export function addOperateVerbs(program: Command, run: Run): void {
@@ -77,10 +77,10 @@ export function addOperateVerbs(program: Command, run: Run): void {
   const scheduler = program.command("scheduler").description("pause and resume all changes by the masters");
   explained(scheduler.command("pause"))
     .description("suspend all operations; replicas are still restarted in place")
-    .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, true, flags))());
+    .action((flags: AdminRequestFlags) => run(({ output, admin }) => setScheduler(output, admin, true, flags))());
   explained(scheduler.command("resume"))
     .description("resume operations")
-    .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, false, flags))());
+    .action((flags: AdminRequestFlags) => run(({ output, admin }) => setScheduler(output, admin, false, flags))());
   planned(scheduler.command("limits"))
     .description("show or change the limits on concurrent work; a change applies immediately to all masters")
     .option("--copies <number>", "maximum number of replicas being copied at a time, for repairs and balancing")
@@ -101,7 +101,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
     .description("show recent events")
     .option("--after <sequence>", "show only events after this sequence number")
     .action(({ after = "0" }: { after?: string }) =>
-      run(({ output, admin }) => showEvents(output, admin, { after: String(idOf("after", after)) }))(),
+      run(({ output, admin }) => showEvents(output, admin, { after: String(parseIdArgument("after", after)) }))(),
     );
   addRecoverVerb(program, run);
   addBackupVerbs(program, run);
@@ -176,7 +176,7 @@ function addHostVerbs(host: Command, run: Run): void {
 }
 
 /** Commands that change shards. */
-export function addShardOrderVerbs(shard: Command, run: Run): void {
+export function addShardChangeCommands(shard: Command, run: Run): void {
   planned(shard.command("change [shard]"))
     .description("change the name, replication or placement of shards; the masters apply the change step by step")
     .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
@@ -220,7 +220,7 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
   planned(shard.command("delete <shard>"))
     .description("delete a shard permanently, with its data (without --yes: only show the effect, and fail)")
     .option("--yes", "confirm the change")
-    .action((id: string, flags: OrderFlags) => run((call) => deleteShard(call, id, flags))());
+    .action((id: string, flags: AdminRequestFlags) => run((call) => deleteShard(call, id, flags))());
   explained(shard.command("hold <shard>"))
     .description("temporarily suspend repairs and other operations on a shard")
     .requiredOption("--for <duration>", "end automatically after this time")
@@ -233,5 +233,5 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
     .action((ids: string[], flags: ScrubFlags) => run((call) => scrubShards(call, ids, flags))());
   explained(shard.command("release <shard>"))
     .description("resume operations on a shard after `shard hold`")
-    .action((id: string, flags: OrderFlags) => run((call) => releaseShard(call, id, flags))());
+    .action((id: string, flags: AdminRequestFlags) => run((call) => releaseShard(call, id, flags))());
 }

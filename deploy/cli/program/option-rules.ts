@@ -146,7 +146,7 @@ const SELECTORS: ReadonlySet<string> = new Set([
 ]);
 
 /** Checks the options of every command of `program` before it runs. Refusals are DL_ERR_INVALID_ARGUMENT. */
-export function checkOptionsOf(program: Command, note: (text: string) => void): void {
+export function installOptionChecks(program: Command, note: (text: string) => void): void {
   const given = new Map<Command, Map<string, string[]>>();
   const record = (command: Command): void => {
     const own = new Map<string, string[]>();

@@ -23,7 +23,7 @@ import { withMemberFlags } from "../admin/shard-defaults.js";
 import { accessOf } from "../common/access.js";
 import type { Action, Call, Run } from "../common/call.js";
 import { EXIT, failureReportOf, parseInvocation } from "../common/failure.js";
-import { useNames } from "../common/host-names.js";
+import { enableHostNames } from "../common/host-names.js";
 import { masterAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
 import type { AddSettings, Flags } from "../common/settings.js";
@@ -35,8 +35,8 @@ import { addClusterVerbs } from "./cluster.js";
 import { completionScript } from "./completion.js";
 import { addKeyspaceVerbs } from "./keyspace.js";
 import { addMasterVerbs } from "./master.js";
-import { addOperateVerbs, addShardOrderVerbs } from "./operate.js";
-import { checkOptionsOf } from "./option-rules.js";
+import { addOperateVerbs, addShardChangeCommands } from "./operate.js";
+import { installOptionChecks } from "./option-rules.js";
 import { addServeVerbs } from "./serve.js";
 
 interface GlobalFlags {
@@ -117,7 +117,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     .description("print a bash completion script: source <(drumline completion)")
     .action(() => run(({ output }) => output.line(completionScript(program)))());
   program.hook("preAction", passTlsDir);
-  checkOptionsOf(program, (text) => new Output(false).note(text));
+  installOptionChecks(program, (text) => new Output(false).note(text));
   return program;
 }
 
@@ -161,7 +161,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
       const addresses = masterAddresses(flags.master, configPath, (text) => output.note(text));
       admin = new MasterClient(addresses, call.access, { timeoutMs });
       // With --json, keep the host ids, because programs need them.
-      if (!output.json) useNames(output, admin);
+      if (!output.json) enableHostNames(output, admin);
       return admin;
     },
     disconnect() {
@@ -323,7 +323,7 @@ function addShardVerbs(program: Command, run: Run): void {
     .requiredOption("--to <dir>", "absolute path of the new directory")
     .option("--api <host:port>", "address of the host to ask, instead of the masters")
     .action((id: string, flags: ExportFlags) => run((call) => exportShard(call, id, flags))());
-  addShardOrderVerbs(shard, run);
+  addShardChangeCommands(shard, run);
 }
 
 function addDataVerbs(program: Command, run: Run): void {

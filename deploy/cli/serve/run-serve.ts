@@ -1,6 +1,6 @@
 /** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
 import { checkStorage } from "../../../shared/types/storage.js";
-import { boundOfFlag } from "../../server/change-log.js";
+import { parseChangeLogFlag } from "../../server/change-log.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { shardsOfFlag } from "../common/shard-count.js";
@@ -14,7 +14,11 @@ export async function runServe(
 ): Promise<never> {
   const { shards, storage, changeLog, ...settings } = flags;
   const config = loadSettings("serve", settings, configPath);
-  const keyspace = { shards: shardsOfFlag(shards), storage: checkStorage(storage), changeLog: boundOfFlag(changeLog) };
+  const keyspace = {
+    shards: shardsOfFlag(shards),
+    storage: checkStorage(storage),
+    changeLog: parseChangeLogFlag(changeLog),
+  };
   const serving = { output, module, ...keyspace, config };
   if (config.values.masters !== undefined) {
     const { runCluster } = await import("../cluster/run-cluster.js");

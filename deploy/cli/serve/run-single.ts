@@ -7,17 +7,17 @@ import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { ChangeLogBound } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
-import { asMain, MAIN } from "../../server/names.js";
+import { MAIN, mainAppArgument } from "../../server/names.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
 import { SINGLE_DEFAULTS, SINGLE_KEYS, securityOf } from "../../server/settings.js";
-import { type Single, startSingle } from "../../server/single.js";
+import { type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
-import { startApps } from "../process/host-start.js";
+import { runHostStartHooks } from "../process/host-start.js";
 import { withIpv4Fallback } from "../process/ipv6.js";
 import { loggerOf } from "../process/logger.js";
-import { onErrorOf } from "../process/module-errors.js";
+import { combineErrorHandlers } from "../process/module-errors.js";
 import { hiddenLoopback, loopbackText } from "../process/own-name.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
@@ -42,7 +42,7 @@ export async function runSingle(serving: Serving): Promise<never> {
   const logger = loggerOf(output, values.logLevel);
   const lifecycle = new ProcessLifecycle(output.json, logger);
   return await lifecycle.run(values.shutdownTimeout, async () => {
-    const apps = await loadApps(module === undefined ? values.apps : [...values.apps, asMain(module)]);
+    const apps = await loadApps(module === undefined ? values.apps : [...values.apps, mainAppArgument(module)]);
     const hasMain = apps.some(({ name }) => name === MAIN);
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
     const loopback = await hiddenLoopback(values);
@@ -51,12 +51,12 @@ export async function runSingle(serving: Serving): Promise<never> {
     if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
     const settings = await withIpv4Fallback(values);
     const calls = {
-      onError: onErrorOf(apps),
+      onError: combineErrorHandlers(apps),
       showErrors: process.env["NODE_ENV"] === "development",
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
     };
     const { signal, fatal: onFatal } = lifecycle;
-    const starting = startSingle({
+    const starting = startSingleProcess({
       settings,
       apps,
       shards,
@@ -69,7 +69,7 @@ export async function runSingle(serving: Serving): Promise<never> {
       onHostOpen: (host, { metrics }) => {
         // Without an HTTP port, nothing serves the metrics.
         const { promRegistry } = metrics instanceof ProcessMetrics ? metrics : new ProcessMetrics();
-        return startApps(apps, lifecycle, { host, logger, metrics: promRegistry });
+        return runHostStartHooks(apps, lifecycle, { host, logger, metrics: promRegistry });
       },
     });
     // Register the shutdown step before awaiting the start, because a signal may arrive during it.
@@ -105,7 +105,11 @@ function warningsOf(
   ];
 }
 
-function tell({ output, config }: Serving, { addresses, deploymentId, hostId }: Single, hasMain: boolean): void {
+function tell(
+  { output, config }: Serving,
+  { addresses, deploymentId, hostId }: SingleProcessDeployment,
+  hasMain: boolean,
+): void {
   const { api, admin, http, objects } = addresses;
   if (output.json) {
     const bound = { apiAddress: api, httpAddress: http, masterAddress: admin, objectsAddress: objects };

@@ -1,16 +1,16 @@
 /** Dashboard queries about hosts: the cells of the overview's host map, pages of the host table, and single hosts. */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
-import { hostsShown } from "../../views/views.js";
+import { toHostMessages } from "../../views/views.js";
 import { wholeNumber } from "./query-params.js";
 
 const PAGE = 100;
 /**
- * Number of hosts that are processed between two yields. It is large because each call of `hostsShown` also iterates
- * over all hosts.
+ * Number of hosts that are processed between two yields. It is large because each call of `toHostMessages` also
+ * iterates over all hosts.
  */
 const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
@@ -52,7 +52,7 @@ export interface HostCells {
 }
 
 /** Returns a cell for each host that is not removed. If there are more than `max`, keeps those in the worst states. */
-export function* hostCells(view: PlanView, max: number): Sliced<HostCells> {
+export function* hostCells(view: PlanView, max: number): SteppedComputation<HostCells> {
   const cells = yield* cellsOf(view, () => true);
   const writesPerSecond = cells.reduce((sum, cell) => sum + cell.writesPerSecond, 0);
   if (cells.length <= max) return { hosts: cells, more: 0, writesPerSecond };
@@ -65,7 +65,7 @@ export function* hostCells(view: PlanView, max: number): Sliced<HostCells> {
  * Returns one page of the host table. Parameters: `state` (or "trouble" for all hosts that are not up), `search` (in
  * address, labels and id), and `after` (number of hosts to skip).
  */
-export function* hostPage(view: PlanView, params: URLSearchParams): Sliced<object> {
+export function* hostPage(view: PlanView, params: URLSearchParams): SteppedComputation<object> {
   const state = params.get("state") ?? "";
   const search = (params.get("search") ?? "").toLowerCase();
   const after = wholeNumber("after", params.get("after") ?? "0");
@@ -81,17 +81,17 @@ export function getHostPanel(view: PlanView, hostId: string) {
   const record = view.db.hosts.get(hostId);
   if (record === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", JSON.stringify(hostId));
   return {
-    host: hostsShown(view, [record])[0],
+    host: toHostMessages(view, [record])[0],
     contacts: view.reports.of(hostId)?.contacts ?? [],
     curves: view.reports.history.of(hostId),
   };
 }
 
-function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Sliced<HostCell[]> {
+function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): SteppedComputation<HostCell[]> {
   const records = [...view.db.hosts.values()].filter((host) => !host.removed && wanted(host));
   const cells: HostCell[] = [];
   for (let at = 0; at < records.length; at += HOSTS_AT_ONCE) {
-    cells.push(...hostsShown(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
+    cells.push(...toHostMessages(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
     yield;
   }
   const keys = new Map(records.map((record) => [record.hostId, sortKey(hostName(record))]));
@@ -111,7 +111,7 @@ function sortKey(name: string): string {
   return name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(12, "0"));
 }
 
-function cellOf(host: ReturnType<typeof hostsShown>[number]): HostCell {
+function cellOf(host: ReturnType<typeof toHostMessages>[number]): HostCell {
   const { hostId, labels, state, wanted: order, reason, members, load, version, startedAtMs, silentMs } = host;
   return {
     hostId,

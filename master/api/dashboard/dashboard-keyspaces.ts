@@ -7,15 +7,15 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
-import { growthOf } from "../../db/index.js";
+import { growthSettingsOf } from "../../db/index.js";
 import { explainGrowth } from "../../plan/index.js";
 import {
   budgetText,
-  type KeyspaceFigures,
-  keyspaceFigures,
-  type MethodFigures,
+  collectKeyspaceStats,
+  type KeyspaceObjectStats,
+  type MethodRunStats,
   rateOf,
   summaryOf,
   sumOf,
@@ -31,8 +31,8 @@ const HOT_KEYS_MAX = 10;
  * Returns the keyspace list and the details of the keyspace `name`. Without a name, it selects the first keyspace that
  * has problems, or else the first keyspace.
  */
-export function* getKeyspacePanel(leading: LeaderState, name: string | null): Sliced<object> {
-  const all = yield* keyspaceFigures(leading.view);
+export function* getKeyspacePanel(leading: LeaderState, name: string | null): SteppedComputation<object> {
+  const all = yield* collectKeyspaceStats(leading.view);
   const troubled = all.filter(({ problems }) => problems.length > 0);
   const chosen = name === null ? (troubled[0] ?? all[0]) : all.find((one) => one.name === name);
   if (name !== null && chosen === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name));
@@ -44,7 +44,7 @@ export function* getKeyspacePanel(leading: LeaderState, name: string | null): Sl
   };
 }
 
-function detailsOf(leading: LeaderState, figures: KeyspaceFigures): object {
+function detailsOf(leading: LeaderState, figures: KeyspaceObjectStats): object {
   const { name, reports, failingMethods, methods, slowest, fullest } = figures;
   const record = leading.view.db.keyspaces.get(name);
   const types = new Map<string, number>(methods.map(({ type }) => [type, 0]));
@@ -53,7 +53,7 @@ function detailsOf(leading: LeaderState, figures: KeyspaceFigures): object {
   return {
     ...summaryOf(figures),
     app: record?.spec.app ?? "",
-    isAuto: record !== undefined && growthOf(record).wanted === "auto",
+    isAuto: record !== undefined && growthSettingsOf(record).wanted === "auto",
     growth: record === undefined ? "" : explainGrowth(leading.view, record),
     alarms: sumOf(reports, ({ alarms }) => alarms),
     messages: sumOf(reports, ({ messages }) => messages),
@@ -81,7 +81,7 @@ function detailsOf(leading: LeaderState, figures: KeyspaceFigures): object {
   };
 }
 
-function methodRow({ type, method, perSecond, outcomes, durations }: MethodFigures): object {
+function methodRow({ type, method, perSecond, outcomes, durations }: MethodRunStats): object {
   const counts = Object.fromEntries(RUN_OUTCOMES.map((outcome, at) => [outcome, outcomes[at]]));
   return {
     type,

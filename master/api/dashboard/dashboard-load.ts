@@ -1,8 +1,8 @@
 /** Dashboard query about load: curves of the last hour, for the whole deployment and for its busiest hosts. */
 
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import { type LoadCurves, writeWeight } from "../../detect/index.js";
+import { type LoadCurves, writeLatencyWeight } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";
 
 const HOSTS_MAX = 24;
@@ -18,7 +18,7 @@ interface HostCurves {
  * Returns the load curves of the busiest hosts, and `total` for the deployment. For each time step, `total` has the sum
  * of the write rates, the mean write latency, and the highest CPU and disk usage of any host.
  */
-export function* getLoadPanel(view: PlanView): Sliced<object> {
+export function* getLoadPanel(view: PlanView): SteppedComputation<object> {
   const hosts: HostCurves[] = [];
   for (const { hostId, removed } of view.db.hosts.values()) {
     yield;
@@ -37,7 +37,7 @@ function lastOf(curve: Curve): number {
   return curve.findLast((value) => value !== null) ?? 0;
 }
 
-function* totalOf(hosts: readonly HostCurves[]): Sliced<LoadCurves | undefined> {
+function* totalOf(hosts: readonly HostCurves[]): SteppedComputation<LoadCurves | undefined> {
   const [first] = hosts;
   if (first === undefined) return undefined;
   const steps = first.curves.writesPerSecond.length;
@@ -55,7 +55,7 @@ function* totalOf(hosts: readonly HostCurves[]): Sliced<LoadCurves | undefined> 
       add(writesPerSecond, at, curves.writesPerSecond[at]);
       const meanMs = curves.writeMs[at];
       if (typeof meanMs === "number") {
-        const weight = writeWeight(curves.writesPerSecond[at] ?? 0);
+        const weight = writeLatencyWeight(curves.writesPerSecond[at] ?? 0);
         add(writeMs, at, meanMs * weight);
         add(timed, at, weight);
       }

@@ -2,7 +2,7 @@
 import type { Operation } from "../../db/index.js";
 import type { Plan, PlanView } from "../../plan/index.js";
 import type { LeaderState } from "../../views/leader-state.js";
-import { detailOf } from "../../views/views.js";
+import { operationDetailText } from "../../views/views.js";
 
 const OPEN_MAX = 200;
 const ENDED_MAX = 100;
@@ -47,6 +47,6 @@ function operationRow(plan: Plan, operation: Operation) {
   });
   const notes = operation.history.slice(-NOTES_MAX).map(({ atMs, text }) => ({ wallClockMs: atMs, text }));
   const endedAtMs = state === "open" ? 0 : updatedAtMs;
-  const detail = detailOf(plan, operation);
+  const detail = operationDetailText(plan, operation);
   return { operationId, shardId, kind, reason, state, steps, step, detail, createdAtMs, endedAtMs, notes };
 }

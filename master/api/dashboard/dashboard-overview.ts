@@ -1,14 +1,14 @@
 /** The overview page of the dashboard, and the header of every page. */
 
 import { pick } from "../../../shared/pick.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
-import type { Slicer } from "../../../shared/scheduling/slicer.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import type { TimeSlicer } from "../../../shared/scheduling/slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
 import { capacityNotes, waitsText } from "../../plan/index.js";
 import { hostFaults } from "../../views/host-notes.js";
-import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
+import { collectKeyspaceStats, summaryOf } from "../../views/keyspace-views.js";
 import type { LeaderState } from "../../views/leader-state.js";
 import { overloadNotes } from "../../views/overload-notes.js";
 import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
@@ -24,7 +24,7 @@ const NOTES_MAX = 20;
 const REASON_LENGTH_MAX = 200;
 const IMBALANCES: ReadonlySet<string> = new Set(["unevenLeaders", "unevenReplicas"]);
 
-export interface About {
+export interface DeploymentInfo {
   readonly deploymentId: number;
   readonly masterId: number;
   readonly masters: readonly MasterMember[];
@@ -38,12 +38,12 @@ interface Summary {
 
 /** Data from which a dashboard query is answered. */
 export interface DashboardContext extends LeaderState {
-  readonly slicer: Pick<Slicer, "run">;
-  readonly about: About;
+  readonly slicer: Pick<TimeSlicer, "run">;
+  readonly about: DeploymentInfo;
   readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
 }
 
-export function headOf({ view, plan, about }: DashboardContext) {
+export function dashboardHeader({ view, plan, about }: DashboardContext) {
   return {
     ...about,
     featureLevel: view.db.featureLevel,
@@ -54,7 +54,7 @@ export function headOf({ view, plan, about }: DashboardContext) {
   };
 }
 
-export function* overview(dashboard: DashboardContext): Sliced<object> {
+export function* overview(dashboard: DashboardContext): SteppedComputation<object> {
   const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
@@ -65,7 +65,7 @@ export function* overview(dashboard: DashboardContext): Sliced<object> {
     .map(({ waits }) => waitsText(waits));
   const hosts = yield* hostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
-  const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);
+  const troubled = (yield* collectKeyspaceStats(view)).filter(({ problems }) => problems.length > 0);
   const capacity = yield* capacityNotes(view, plan);
   const { backup, certificates } = dashboard.protection?.() ?? {};
   return {

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
 import type { LoadCurves, ReportStore } from "../../detect/index.js";
 import { waitsText } from "../../plan/index.js";
-import { hostsShown } from "../../views/views.js";
-import { look } from "./dashboard-queries.js";
+import { toHostMessages } from "../../views/views.js";
+import { answerDashboardQuery } from "./dashboard-queries.js";
 
 const ABOUT = { deploymentId: 7, masterId: 1, masters: [], downAfterMs: 10_000 };
 const SIZE = { hosts: 2_100, shards: 6_000, silent: 2, zones: 7 };
@@ -31,14 +31,14 @@ interface Answer {
 describe("dashboard queries with 2,100 hosts", () => {
   const big = bigDeployment(SIZE);
   let pauses = 0;
-  const run = async <T>(work: Sliced<T>): Promise<T> => {
+  const run = async <T>(work: SteppedComputation<T>): Promise<T> => {
     for (let step = work.next(); ; step = work.next()) {
       if (step.done === true) return step.value;
       pauses += 1;
     }
   };
   const ask = async (question: string): Promise<Answer> =>
-    JSON.parse(await look({ ...big, slicer: { run }, about: ABOUT }, question));
+    JSON.parse(await answerDashboardQuery({ ...big, slicer: { run }, about: ABOUT }, question));
   const refused = (question: string, code: string, words: RegExp): Promise<void> =>
     assert.rejects(ask(question), (error) => {
       assert.ok(isOpError(error) && error.code === code, String(error));
@@ -55,7 +55,7 @@ describe("dashboard queries with 2,100 hosts", () => {
       hosts.filter((host) => host.state === "down").map((host) => [host.hostId, host.leaders]),
       [0, 1].map((i) => [hostIdOf(i), 0]),
     );
-    const [silent] = hostsShown(
+    const [silent] = toHostMessages(
       big.view,
       [...big.view.db.hosts.values()].filter((host) => host.hostId === hostIdOf(0)),
     );

@@ -17,14 +17,14 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
 import { eventList } from "../../views/views.js";
 import { getHostPanel, hostName, hostPage } from "./dashboard-hosts.js";
 import { getKeyspacePanel } from "./dashboard-keyspaces.js";
 import { getLoadPanel } from "./dashboard-load.js";
 import { getOperationPanel } from "./dashboard-operations.js";
-import { type DashboardContext, headOf, overview } from "./dashboard-overview.js";
+import { type DashboardContext, dashboardHeader, overview } from "./dashboard-overview.js";
 import { getShardPanel, shardPage } from "./dashboard-shards.js";
 import { wholeNumber } from "./query-params.js";
 
@@ -38,7 +38,7 @@ const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
  * Answers a dashboard query with JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not
  * found.
  */
-export async function look(dashboard: DashboardContext, question: string): Promise<string> {
+export async function answerDashboardQuery(dashboard: DashboardContext, question: string): Promise<string> {
   if (question.length > QUESTION_LENGTH_MAX || !URL.canParse(question, "look:/")) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected a path of at most ${QUESTION_LENGTH_MAX} characters`);
   }
@@ -46,16 +46,16 @@ export async function look(dashboard: DashboardContext, question: string): Promi
   return await dashboard.slicer.run(answerText(dashboard, pathname.slice(1), searchParams), "background");
 }
 
-function* answerText(dashboard: DashboardContext, path: string, params: URLSearchParams): Sliced<string> {
+function* answerText(dashboard: DashboardContext, path: string, params: URLSearchParams): SteppedComputation<string> {
   const body = yield* answer(dashboard, path, params);
   yield;
-  const json = JSON.stringify({ head: headOf(dashboard), ...body });
+  const json = JSON.stringify({ head: dashboardHeader(dashboard), ...body });
   yield;
   const names = yield* namesIn(dashboard, json);
   return `${json.slice(0, -1)},"names":${JSON.stringify(names)}}`;
 }
 
-function* answer(dashboard: DashboardContext, path: string, params: URLSearchParams): Sliced<object> {
+function* answer(dashboard: DashboardContext, path: string, params: URLSearchParams): SteppedComputation<object> {
   const [subject, id = ""] = path.split("/");
   switch (subject) {
     case "overview":
@@ -84,7 +84,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
 }
 
 /** Names of all hosts whose ids are in the answer: their label `name`, or their address. */
-function* namesIn({ view }: DashboardContext, json: string): Sliced<Record<string, string>> {
+function* namesIn({ view }: DashboardContext, json: string): SteppedComputation<Record<string, string>> {
   const names: Record<string, string> = {};
   let count = 0;
   for (const [hostId] of json.matchAll(HOST_ID)) {

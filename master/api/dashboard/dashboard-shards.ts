@@ -4,13 +4,13 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
 import type { Plan, ShardStatus } from "../../plan/index.js";
 import type { LeaderState } from "../../views/leader-state.js";
-import { planShown } from "../../views/plan-view.js";
+import { buildPlanReply } from "../../views/plan-view.js";
 import { loadOf, shardDetails, shardOf, stateOf } from "../../views/shard-views.js";
 import { operationsOfShard } from "./dashboard-operations.js";
 import { wholeNumber } from "./query-params.js";
@@ -45,7 +45,7 @@ interface Wanted extends Filter {
 }
 
 /** Returns one page of the shard table. `params` contains the fields of `Wanted`. */
-export function* shardPage(leading: LeaderState, params: URLSearchParams): Sliced<object> {
+export function* shardPage(leading: LeaderState, params: URLSearchParams): SteppedComputation<object> {
   const text = (name: string): string => params.get(name) ?? "";
   const limit = wholeNumber("limit", text("limit") || String(LIMIT));
   if (limit < 1 || limit > LIMIT_MAX) {
@@ -159,7 +159,7 @@ export function getShardPanel(leading: LeaderState, shardId: ShardId) {
   const { view, plan } = leading;
   const subject = `shard:${shardId}`;
   const events = view.db.events.filter((event) => event.subject === subject).slice(-EVENTS_MAX);
-  const { actions, notDone } = planShown(leading, { dryRun: false, shardId });
+  const { actions, notDone } = buildPlanReply(leading, { dryRun: false, shardId });
   return {
     shard: shardDetails(view, plan, shardId),
     planned: actions,

@@ -14,11 +14,11 @@ import {
 } from "../../../shared/client/masters/index.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { durationText } from "../../../shared/text/duration.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
-import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";
+import { type PlannerModuleResult, type PlanView, usesPlannerModule } from "../../plan/index.js";
 import type { LeaderState } from "../../views/leader-state.js";
 import { shardOf, stateOfShard } from "../../views/shard-views.js";
 import { hostList } from "../../views/views.js";
@@ -36,9 +36,9 @@ export interface PlannerRunner {
 
 const ANSWER_MS = 10_000;
 const INTERVALS_AFTER_FAILURE = 10;
-const NOTHING: PlannerAnswer = { placements: [], problem: "" };
+const NOTHING: PlannerModuleResult = { placements: [], problem: "" };
 
-export class PlannerRounds {
+export class PlannerModulePoller {
   readonly #master: Master;
   readonly #runner: PlannerRunner | undefined;
   /** Timer for the next call of the planner module, or for the deadline of the current call. */
@@ -77,7 +77,7 @@ export class PlannerRounds {
     });
   }
 
-  async #round(): Promise<PlannerAnswer> {
+  async #round(): Promise<PlannerModuleResult> {
     const { loop, slicer } = this.#master;
     const view = loop.view();
     const plan = loop.lastPlan;
@@ -96,12 +96,12 @@ export class PlannerRounds {
     return answer;
   }
 
-  *#shardsOf(leading: LeaderState): Sliced<ManagedShard[]> {
+  *#shardsOf(leading: LeaderState): SteppedComputation<ManagedShard[]> {
     const { db } = leading.view;
     if (db.revision !== this.#chosen.revision) {
       const found: ShardRecord[] = [];
       for (const shard of db.shards.values()) {
-        if (!shard.tombstone && hasPlanner(shard.spec)) found.push(shard);
+        if (!shard.tombstone && usesPlannerModule(shard.spec)) found.push(shard);
         yield;
       }
       this.#chosen = { revision: db.revision, shards: found.sort((a, b) => a.shardId - b.shardId) };
@@ -114,7 +114,7 @@ export class PlannerRounds {
     return shards;
   }
 
-  async #ask(view: PlanView, shards: readonly ManagedShard[]): Promise<PlannerAnswer> {
+  async #ask(view: PlanView, shards: readonly ManagedShard[]): Promise<PlannerModuleResult> {
     const { timers } = this.#master.options.env;
     if (this.#runner === undefined) return this.#failed("is missing: start every master with --planner");
     const input = { hosts: hostList(view).hosts.map(hostFromWire), shards };
@@ -134,7 +134,7 @@ export class PlannerRounds {
     }
   }
 
-  #failed(how: string): PlannerAnswer {
+  #failed(how: string): PlannerModuleResult {
     return { placements: [], problem: `${this.#name} ${how}; shards with balance=planner are only repaired` };
   }
 
@@ -146,7 +146,7 @@ export class PlannerRounds {
    * Records a failure or a recovery of the module as an event. Compares with the last such event in shard 0, so that a
    * new leader also records the recovery from a failure that its predecessor saw.
    */
-  async #record({ problem }: PlannerAnswer): Promise<void> {
+  async #record({ problem }: PlannerModuleResult): Promise<void> {
     const { store, options } = this.#master;
     const last = store.view().events.findLast(({ kind }) => kind.startsWith("planner."));
     const hadFailed = last?.kind === "planner.failed";

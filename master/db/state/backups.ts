@@ -5,7 +5,7 @@
  * Invariant: if a former leading master finishes its backup late, that does not hide the result of a newer backup.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
-import { clip } from "./check.js";
+import { truncateCommandText } from "./check.js";
 
 export interface BackupRecord {
   readonly id: string;
@@ -56,7 +56,12 @@ export function isBackupCommand(c: { readonly kind: string }): c is BackupComman
 export function applyBackupCommand(history: BackupHistory, c: BackupCommand): BackupHistory {
   if (c.kind === "setBackupSchedule") return { ...history, schedule: c.schedule };
   const { id, directory, error } = c.backup;
-  const backup = { ...c.backup, id: clip(id), directory: clip(directory), error: clip(error) };
+  const backup = {
+    ...c.backup,
+    id: truncateCommandText(id),
+    directory: truncateCommandText(directory),
+    error: truncateCommandText(error),
+  };
   if (backup.endedAtMs === 0) return backup.id === history.last?.id ? history : { ...history, running: backup };
   // The backup that was recorded as running counts as the newest regardless of its start time, because the clock may
   // have been set back.
@@ -121,7 +126,12 @@ export function readBackupHistory(r: ByteReader): BackupHistory {
 }
 
 function writeBackup(w: ByteWriter, b: BackupRecord): void {
-  w.text(clip(b.id)).u64(b.masterId).text(clip(b.directory)).u64(b.startedAtMs).u64(b.endedAtMs).text(clip(b.error));
+  w.text(truncateCommandText(b.id))
+    .u64(b.masterId)
+    .text(truncateCommandText(b.directory))
+    .u64(b.startedAtMs)
+    .u64(b.endedAtMs)
+    .text(truncateCommandText(b.error));
 }
 
 /** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */

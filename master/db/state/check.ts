@@ -18,20 +18,20 @@ export function isReplicaId(id: number): boolean {
 }
 
 /** Cuts free text to its maximum length without splitting a surrogate pair. */
-export function clip(text: string): string {
+export function truncateCommandText(text: string): string {
   if (text.length <= TEXT_MAX) return text;
   const last = text.charCodeAt(TEXT_MAX - 1);
   const splitsPair = last >= 0xd800 && last <= 0xdbff;
   return text.slice(0, splitsPair ? TEXT_MAX - 1 : TEXT_MAX);
 }
 
-export function isIdText(text: string): boolean {
+export function hasValidIdLength(text: string): boolean {
   return text.length >= 1 && text.length <= ID_TEXT_MAX;
 }
 
 /** Why the spec is invalid; undefined = it is valid. */
 export function specProblem(spec: ShardSpec): string | undefined {
-  if (!isIdText(spec.app)) return "the app needs a name of 1 to 256 characters";
+  if (!hasValidIdLength(spec.app)) return "the app needs a name of 1 to 256 characters";
   if (spec.name.length > ID_TEXT_MAX) return `the name has ${spec.name.length} characters, at most ${ID_TEXT_MAX}`;
   if (spec.region.length > ID_TEXT_MAX) return "the region's name is too long";
   if (spec.voters < 1 || spec.voters > VOTERS_MAX) return `voters ${spec.voters}, expected 1 to ${VOTERS_MAX}`;

@@ -5,9 +5,9 @@ import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db
 import {
   applyBytes,
   type Command,
-  defaultAfterCreation,
-  defaultAfterDeletion,
   defaultKeyspaceOf,
+  describeDefaultAfterCreation,
+  describeDefaultAfterDeletion,
   encodeCommand,
   encodeSnapshot,
   SnapshotDecoder,
@@ -54,14 +54,14 @@ test("the keyspace that was last the only one stays the default, until another i
   m.create("main");
   m.restore("copy");
   assert.equal(m.chosen(), undefined, "a copy is no second keyspace");
-  assert.match(defaultAfterCreation(m.state.view(), "larger").join(), /keep main/);
+  assert.match(describeDefaultAfterCreation(m.state.view(), "larger").join(), /keep main/);
   m.create("larger", "audit", "main");
   assert.equal(m.chosen(), "main");
-  assert.deepEqual(defaultAfterDeletion(m.state.view(), "audit"), []);
-  assert.match(defaultAfterDeletion(m.state.view(), "main").join(), /must name their keyspace/);
+  assert.deepEqual(describeDefaultAfterDeletion(m.state.view(), "audit"), []);
+  assert.match(describeDefaultAfterDeletion(m.state.view(), "main").join(), /must name their keyspace/);
   m.remove("main");
   assert.equal(m.chosen(), undefined, "neither of the others was ever the only one");
-  assert.match(defaultAfterDeletion(m.state.view(), "audit").join(), /use larger/);
+  assert.match(describeDefaultAfterDeletion(m.state.view(), "audit").join(), /use larger/);
   m.remove("audit");
   m.create("main");
   assert.equal(m.chosen(), "larger", "an empty keyspace with the old name takes no clients away");
@@ -82,7 +82,7 @@ test("a restored keyspace that is promoted is the default only if it takes the n
 test("below feature level 4 nothing is remembered; the only keyspace of an upgraded deployment is", () => {
   const m = mastersAt(3);
   m.create("main");
-  assert.match(defaultAfterCreation(m.state.view(), "second").join(), /must name their keyspace/);
+  assert.match(describeDefaultAfterCreation(m.state.view(), "second").join(), /must name their keyspace/);
   m.create("second");
   assert.equal(m.state.lastOnlyKeyspace, "");
   m.remove("second");

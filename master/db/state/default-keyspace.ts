@@ -33,7 +33,7 @@ export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
 }
 
 /** Returns lines that tell an operator how creating this keyspace affects clients that name no keyspace. */
-export function defaultAfterCreation(db: MasterView, name: string): string[] {
+export function describeDefaultAfterCreation(db: MasterView, name: string): string[] {
   const names = ordinaryNames(db);
   if (names.length === 0 || names.includes(name)) return [];
   if (!supports(db, "commandsOf04")) return ["new clients must name their keyspace from now on"];
@@ -43,7 +43,7 @@ export function defaultAfterCreation(db: MasterView, name: string): string[] {
 }
 
 /** Returns lines that tell an operator how deleting this keyspace affects clients that name no keyspace. */
-export function defaultAfterDeletion(db: MasterView, name: string): string[] {
+export function describeDefaultAfterDeletion(db: MasterView, name: string): string[] {
   const names = ordinaryNames(db);
   if (!names.includes(name)) return [];
   const others = names.filter((other) => other !== name);

@@ -14,16 +14,16 @@ import {
   type RecordVersion,
   readDefaults,
   readList,
-  readPlace,
+  readReplicaLocation,
   readSpec,
   writeDefaults,
   writeList,
-  writePlace,
+  writeReplicaLocation,
   writeSpec,
 } from "./records.js";
-import type { Growth } from "./splits.js";
+import type { KeyspaceGrowth } from "./splits.js";
 import type { ReadonlyTable } from "./table.js";
-import type { ReplicaPlace, ShardDefaults, ShardSpec } from "./types.js";
+import type { ReplicaLocation, ShardDefaults, ShardSpec } from "./types.js";
 
 export const KEYSPACE_SHARDS_MAX = 1_024;
 
@@ -37,9 +37,9 @@ export interface KeyspaceRecord {
   readonly isCopy?: true;
   /**
    * The settings and state for splitting shards. Absent until they are needed, because masters below feature level 4
-   * cannot store them. Read them through `growthOf`, which supplies the defaults.
+   * cannot store them. Read them through `growthSettingsOf`, which supplies the defaults.
    */
-  readonly growth?: Growth;
+  readonly growth?: KeyspaceGrowth;
 }
 
 /** Slots that belong to one shard, from `firstSlot` up to the next range. */
@@ -66,7 +66,7 @@ export type KeyspaceCommand =
       readonly keyspace: string;
       readonly firstSlot: number;
       /** The hosts of the initial members. Their `replicaId` is ignored. */
-      readonly places: readonly ReplicaPlace[];
+      readonly places: readonly ReplicaLocation[];
       readonly atMs: number;
     }
   /**
@@ -105,7 +105,7 @@ export function equalRanges(shardIds: readonly ShardId[]): SlotRange[] {
   return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOf(i, shardIds.length), shardId }));
 }
 
-export function growthOf({ growth, ranges }: KeyspaceRecord): Growth {
+export function growthSettingsOf({ growth, ranges }: KeyspaceRecord): KeyspaceGrowth {
   return (
     growth ?? {
       createdShards: ranges.length,
@@ -119,12 +119,12 @@ export function growthOf({ growth, ranges }: KeyspaceRecord): Growth {
 }
 
 /** True if the numbers are valid first slots for a keyspace's ranges: they start at 0, rise, and are below `SLOTS`. */
-export function areFirstSlots(firstSlots: readonly number[]): boolean {
+export function areValidRangeStarts(firstSlots: readonly number[]): boolean {
   return firstSlots[0] === 0 && firstSlots.every((slot, i) => slot < (firstSlots[i + 1] ?? SLOTS));
 }
 
 /** Returns each range of the keyspace in order, as its shard id (0 = not created yet) and its first and last slot. */
-export function slotsOf({ name, ranges }: KeyspaceRecord): (readonly [ShardId, ShardSlots])[] {
+export function slotRangesOfKeyspace({ name, ranges }: KeyspaceRecord): (readonly [ShardId, ShardSlots])[] {
   return ranges.map(({ firstSlot, shardId }, i) => {
     return [shardId, { keyspace: name, firstSlot, lastSlot: (ranges[i + 1]?.firstSlot ?? SLOTS) - 1 }];
   });
@@ -132,7 +132,7 @@ export function slotsOf({ name, ranges }: KeyspaceRecord): (readonly [ShardId, S
 
 /** Maps each shard that belongs to a keyspace to its range of slots. */
 export function slotsByShard(keyspaces: ReadonlyTable<string, KeyspaceRecord>): ReadonlyMap<ShardId, ShardSlots> {
-  return new Map([...keyspaces.values()].flatMap(slotsOf));
+  return new Map([...keyspaces.values()].flatMap(slotRangesOfKeyspace));
 }
 
 export function writeKeyspace(w: ByteWriter, k: KeyspaceRecord): void {
@@ -154,7 +154,7 @@ export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
       writeList(w, c.shardIds, (to, shardId) => to.u64(shardId));
       break;
     case "createKeyspaceShard":
-      writeList(w.text(c.keyspace).u32(c.firstSlot), c.places, writePlace);
+      writeList(w.text(c.keyspace).u32(c.firstSlot), c.places, writeReplicaLocation);
       break;
     case "changeKeyspace":
       writeSomeMembers(w.text(c.keyspace), c.members);
@@ -203,7 +203,7 @@ export const KEYSPACE_READERS: Readers = {
     kind: "createKeyspaceShard",
     keyspace: r.text(),
     firstSlot: r.u32(),
-    places: readList(r, readPlace),
+    places: readList(r, readReplicaLocation),
     atMs: r.u64(),
   }),
   changeKeyspace: (r) => ({

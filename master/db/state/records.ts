@@ -15,8 +15,8 @@ import type {
   OperationState,
   OperationStep,
   Quarantine,
-  ReplicaPlace,
-  Scheduler,
+  ReplicaLocation,
+  SchedulerPauseState,
   Severity,
   ShardDefaults,
   ShardRecord,
@@ -59,7 +59,7 @@ const STEP_KINDS: readonly StepKind[] = [
 const STATES: readonly OperationState[] = ["open", "done", "canceled", "failed"];
 const SEVERITIES: readonly Severity[] = ["info", "warning", "alert"];
 
-export function readWord<T>(r: ByteReader, words: readonly T[]): T {
+export function readEnumValue<T>(r: ByteReader, words: readonly T[]): T {
   const at = r.u8();
   const word = words[at];
   if (word === undefined) throw new MalformedError(`word ${at} of ${words.length}`);
@@ -176,18 +176,18 @@ export function readDefaults(r: ByteReader): ShardDefaults {
   return { voters: r.u64(), nonVotings: r.u64(), witnesses: r.u64(), placement: readList(r, readText) };
 }
 
-export function writePlace(w: ByteWriter, p: ReplicaPlace): void {
+export function writeReplicaLocation(w: ByteWriter, p: ReplicaLocation): void {
   w.u64(p.replicaId).text(p.hostId).text(p.dataSetId);
 }
 
-export function readPlace(r: ByteReader): ReplicaPlace {
+export function readReplicaLocation(r: ByteReader): ReplicaLocation {
   return { replicaId: r.u64(), hostId: r.text(), dataSetId: r.text() };
 }
 
 export function writeShard(w: ByteWriter, s: ShardRecord): void {
   w.u64(s.shardId).text(s.clientKey);
   writeSpec(w, s.spec, 2);
-  writeList(w, s.bootstrap, writePlace);
+  writeList(w, s.bootstrap, writeReplicaLocation);
   w.u8(s.confirmed === undefined ? 0 : 1);
   if (s.confirmed !== undefined) writeMembership(w, s.confirmed);
   const dataSets = [...s.dataSets].sort((a, b) => a[0] - b[0]);
@@ -205,7 +205,7 @@ export function readShard(r: ByteReader): ShardRecord {
     shardId: r.u64(),
     clientKey: r.text(),
     spec: readSpec(r, 2),
-    bootstrap: readList(r, readPlace),
+    bootstrap: readList(r, readReplicaLocation),
     confirmed: r.bool() ? readMembership(r) : undefined,
     dataSets: new Map(readList(r, (from) => [from.u64(), from.text()] as const)),
     tombstone: r.bool(),
@@ -224,24 +224,24 @@ export function writeOperationKind(w: ByteWriter, kind: OperationKind): void {
   w.u8(OPERATION_KINDS.indexOf(kind));
 }
 export function readOperationKind(r: ByteReader): OperationKind {
-  return readWord(r, OPERATION_KINDS);
+  return readEnumValue(r, OPERATION_KINDS);
 }
 export function writeOperationState(w: ByteWriter, state: OperationState): void {
   w.u8(STATES.indexOf(state));
 }
 export function readOperationState(r: ByteReader): OperationState {
-  return readWord(r, STATES);
+  return readEnumValue(r, STATES);
 }
 
 export function writeStep(w: ByteWriter, s: OperationStep): void {
   w.u8(STEP_KINDS.indexOf(s.kind));
-  writeList(w, s.targets, writePlace);
+  writeList(w, s.targets, writeReplicaLocation);
   w.u64(s.expectedLineage).u64(s.expectedCci);
 }
 
 export function readStep(r: ByteReader): OperationStep {
-  const kind = readWord(r, STEP_KINDS);
-  const targets = readList(r, readPlace);
+  const kind = readEnumValue(r, STEP_KINDS);
+  const targets = readList(r, readReplicaLocation);
   return { kind, targets, expectedLineage: r.u64(), expectedCci: r.u64() };
 }
 
@@ -278,7 +278,7 @@ export function writeSeverity(w: ByteWriter, severity: Severity): void {
   w.u8(SEVERITIES.indexOf(severity));
 }
 export function readSeverity(r: ByteReader): Severity {
-  return readWord(r, SEVERITIES);
+  return readEnumValue(r, SEVERITIES);
 }
 
 export function writeEvent(w: ByteWriter, e: EventRecord): void {
@@ -297,13 +297,13 @@ export function writeLimits(w: ByteWriter, l: MasterLimits): void {
   w.u64(l.repairsMax).u64(l.repairsPerHostMax).u64(l.restartsPerHostMax).u64(l.requestsPerHostMax);
 }
 
-export function writeScheduler(w: ByteWriter, s: Scheduler): void {
+export function writeScheduler(w: ByteWriter, s: SchedulerPauseState): void {
   w.u8(s.paused ? 1 : 0)
     .text(s.reason)
     .u64(s.changedAtMs);
 }
 
-export function readScheduler(r: ByteReader): Scheduler {
+export function readScheduler(r: ByteReader): SchedulerPauseState {
   return { paused: r.bool(), reason: r.text(), changedAtMs: r.u64() };
 }
 

@@ -6,9 +6,9 @@ import {
   applyBytes,
   type Command,
   checkSupported,
-  copyStateOf,
   encodeCommand,
   encodeSnapshot,
+  keyspaceRestoreStateOf,
   type MasterState,
   SnapshotDecoder,
 } from "../index.js";
@@ -33,7 +33,7 @@ function stateOf(state: MasterState, name: string): string | undefined {
   for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
   const { keyspaces, shards } = decoder.finish();
   const record = keyspaces.get(name);
-  return record && copyStateOf(record, shards);
+  return record && keyspaceRestoreStateOf(record, shards);
 }
 
 test("a restored keyspace never starts empty, is finished only with all data, and is promoted only then", () => {

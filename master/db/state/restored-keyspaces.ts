@@ -11,9 +11,17 @@
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
-import { type RecordVersion, readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./records.js";
+import {
+  type RecordVersion,
+  readList,
+  readReplicaLocation,
+  readSpec,
+  writeList,
+  writeReplicaLocation,
+  writeSpec,
+} from "./records.js";
 import type { ReadonlyTable } from "./table.js";
-import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
+import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 
 export type RestoredKeyspaceCommand =
   | {
@@ -21,7 +29,7 @@ export type RestoredKeyspaceCommand =
       /** `spec.name` is the name of the new keyspace, or of the shard if a single shard is restored. */
       readonly spec: ShardSpec;
       /** The first replica of each shard, in the order of the slots. `replicaId` is ignored. */
-      readonly places: readonly ReplicaPlace[];
+      readonly places: readonly ReplicaLocation[];
       readonly isKeyspace: boolean;
       /** Identifies the backup, and which part of the backup is restored. */
       readonly source: string;
@@ -45,7 +53,7 @@ export type RestoredKeyspaceCommand =
 
 const RESTORING = "\0restore ";
 
-export function restoringKey(source: string, shardId: ShardId): string {
+export function restoreClientKey(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
 
@@ -55,7 +63,7 @@ export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): 
 }
 
 /** Returns whether the restore of a keyspace is in progress or complete; "" for an ordinary keyspace. */
-export function copyStateOf(
+export function keyspaceRestoreStateOf(
   { isCopy, ranges }: KeyspaceRecord,
   shards: ReadonlyTable<ShardId, ShardRecord>,
 ): "" | "restoring" | "restored" {
@@ -70,7 +78,7 @@ export function isRestoredKeyspaceCommand(c: { readonly kind: string }): c is Re
 export function writeRestoredKeyspaceCommand(w: ByteWriter, c: RestoredKeyspaceCommand): void {
   if (c.kind === "createCopy") {
     writeSpec(w, c.spec, 2);
-    writeList(w, c.places, writePlace);
+    writeList(w, c.places, writeReplicaLocation);
     w.u8(c.isKeyspace ? 1 : 0).text(c.source);
     if (c.firstSlots !== undefined) writeList(w, c.firstSlots, (to, slot) => to.u32(slot));
   } else if (c.kind === "finishCopy") w.u64(c.shardId).text(c.reason);
@@ -90,7 +98,7 @@ export const RESTORED_KEYSPACE_READERS: Readers = {
   createCopy: (r, version) => ({
     kind: "createCopy",
     spec: readSpec(r, 2),
-    places: readList(r, readPlace),
+    places: readList(r, readReplicaLocation),
     isKeyspace: r.bool(),
     source: r.text(),
     ...(version === 2 && { firstSlots: readList(r, (from) => from.u32()) }),

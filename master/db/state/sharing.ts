@@ -5,19 +5,19 @@
  */
 import type { ReplicaSettings } from "../../../shared/types/control.js";
 import { type Membership, NO_MEMBERS } from "../../../shared/types/membership.js";
-import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
+import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 
 /**
  * Maximum number of interned strings and settings. When it is exceeded, the cache is cleared; parts that are already
  * shared stay shared.
  */
 const KNOWN_MAX = 100_000;
-const NO_PLACES: readonly ReplicaPlace[] = [];
+const NO_PLACES: readonly ReplicaLocation[] = [];
 const NO_RULES: readonly string[] = [];
 
 type Texts = ReadonlyMap<number, string>;
 
-export class Sharing {
+export class ShardRecordInterner {
   readonly #texts = new Map<string, string>();
   readonly #settings = new Map<string, ReplicaSettings>();
 
@@ -60,7 +60,7 @@ export class Sharing {
     return shared;
   }
 
-  #places(places: readonly ReplicaPlace[]): readonly ReplicaPlace[] {
+  #places(places: readonly ReplicaLocation[]): readonly ReplicaLocation[] {
     if (places.length === 0) return NO_PLACES;
     return places.map(({ replicaId, hostId, dataSetId }) => {
       return { replicaId, hostId: this.#text(hostId), dataSetId: this.#text(dataSetId) };

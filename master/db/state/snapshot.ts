@@ -12,9 +12,9 @@
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
-import { FEATURE_LEVEL, newerNeeded } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL, newerVersionNeededMessage } from "../../../shared/types/features.js";
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
-import { growthOf, type KeyspaceRecord, readKeyspace, writeKeyspace } from "./keyspaces.js";
+import { growthSettingsOf, type KeyspaceRecord, readKeyspace, writeKeyspace } from "./keyspaces.js";
 import { readReplacement, writeReplacement } from "./master-replacement.js";
 import {
   readDefaults,
@@ -115,7 +115,10 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   if (view.backups !== NO_BACKUPS) yield [SECTION.backups, each([view.backups], writeBackupHistory)];
   if (view.lastOnlyKeyspace !== "") yield [SECTION.lastOnlyKeyspace, [(w) => void w.text(view.lastOnlyKeyspace)]];
   const growing = [...view.keyspaces.values()].filter(({ growth }) => growth !== undefined);
-  yield [SECTION.growth, each(growing, (w, keyspace) => writeGrowth(w.text(keyspace.name), growthOf(keyspace)))];
+  yield [
+    SECTION.growth,
+    each(growing, (w, keyspace) => writeGrowth(w.text(keyspace.name), growthSettingsOf(keyspace))),
+  ];
   yield [SECTION.split, each(view.splits.values(), writeSplit)];
   const former = view.formerSlots.entries();
   yield [
@@ -321,7 +324,9 @@ function whyUnreadable(version: number, head: ByteReader): Error {
   head.u64();
   head.u64();
   const level = head.u64();
-  return level > FEATURE_LEVEL ? new OpError("DL_ERR_VERSION", newerNeeded(level)) : unknownVersion(version);
+  return level > FEATURE_LEVEL
+    ? new OpError("DL_ERR_VERSION", newerVersionNeededMessage(level))
+    : unknownVersion(version);
 }
 
 /** Hashes the state to 16 hexadecimal digits. The hash is equal on all masters at the same applied index. */

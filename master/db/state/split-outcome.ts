@@ -3,8 +3,8 @@
  * outcomes create shard records for the children. This file also cleans up the split records of deleted shards.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
-import { growthOf } from "./keyspaces.js";
-import { retirementOf, type SplitChild, type SplitRecord } from "./splits.js";
+import { growthSettingsOf } from "./keyspaces.js";
+import { findRetiringSplit, type SplitChild, type SplitRecord } from "./splits.js";
 import type { MasterState } from "./state.js";
 import type { ShardRecord, ShardSpec } from "./types.js";
 
@@ -20,7 +20,7 @@ export function abortSplit(state: MasterState, split: SplitRecord, atMs: number)
   state.splits.set(split.shardId, { ...split, stage: "aborted", changedAtMs: atMs });
   const keyspace = state.keyspaces.get(split.keyspace);
   if (keyspace === undefined) return;
-  const growth = growthOf(keyspace);
+  const growth = growthSettingsOf(keyspace);
   const failed = { ...growth, failures: growth.failures + 1, failedAtMs: atMs };
   state.keyspaces.set(keyspace.name, { ...keyspace, growth: failed });
 }
@@ -30,7 +30,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   const parent = state.shards.get(split.shardId);
   const keyspace = state.keyspaces.get(split.keyspace);
   if (parent === undefined || keyspace === undefined) return;
-  const growth = growthOf(keyspace);
+  const growth = growthSettingsOf(keyspace);
   // Count the numbers that are already used in shard names. Each earlier split has added one range, but two names.
   const used = 2 * keyspace.ranges.length - growth.createdShards;
   for (const [at, child] of split.children.entries()) {
@@ -51,7 +51,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
  * because it tells which backups are older than the children. Otherwise it is removed.
  */
 export function endSplitOfDeleted(state: MasterState, shardId: ShardId): void {
-  const split = retirementOf(state, shardId);
+  const split = findRetiringSplit(state, shardId);
   if (split === undefined) state.splits.delete(shardId);
   else state.splits.set(shardId, { ...split, stage: "done" });
 }

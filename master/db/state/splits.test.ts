@@ -6,16 +6,16 @@ import { confirm, membership, open, place, spec, withShard } from "../../../test
 import { fc } from "../../../test/kit/fast-check.js";
 import {
   applyBytes,
-  areFirstSlots,
+  areValidRangeStarts,
   type Command,
   checkSupported,
   encodeCommand,
   encodeSnapshot,
-  growthOf,
+  findRetiringSplit,
+  growthSettingsOf,
   type MasterState,
   openSplits,
   retiredShardsOf,
-  retirementOf,
   SnapshotDecoder,
   stateHash,
 } from "../index.js";
@@ -123,7 +123,7 @@ test("a repeated creation is compared with the first one, or with the wanted num
   create(2, true);
   want(24);
   assert.equal(create(7, true), "ok");
-  assert.equal(growthOf(state.keyspaces.get("main") ?? assert.fail()).wanted, 24);
+  assert.equal(growthSettingsOf(state.keyspaces.get("main") ?? assert.fail()).wanted, 24);
 });
 
 test("shards with unequal ranges keep them for their next keyspace", () => {
@@ -152,7 +152,7 @@ test("a deleted parent ends its split, whose record stays until the last descend
   apply(state, step(state, "publishSplit", 1));
   apply(state, { kind: "tombstoneShard", shardId: 1, ...AT });
   apply(state, { kind: "forgetShards", shardIds: [1] });
-  assert.deepEqual([openSplits(state), retirementOf(state, 1)?.stage, state.shards.has(1)], [[], "done", false]);
+  assert.deepEqual([openSplits(state), findRetiringSplit(state, 1)?.stage, state.shards.has(1)], [[], "done", false]);
   split(state, 2, 50);
   assert.deepEqual(retiredShardsOf(state, "main"), [2]);
   apply(state, gone(true));
@@ -192,10 +192,10 @@ test("in any order of commands every slot has one living shard, and a snapshot h
       const commands = commandsFor(state, shardId, at);
       apply(state, commands[which % commands.length] ?? assert.fail());
       const { ranges } = state.keyspaces.get("main") ?? assert.fail();
-      assert.ok(areFirstSlots(ranges.map(({ firstSlot }) => firstSlot)));
+      assert.ok(areValidRangeStarts(ranges.map(({ firstSlot }) => firstSlot)));
       assert.equal(new Set(ranges.map((range) => range.shardId)).size, ranges.length);
       for (const { shardId: own } of ranges)
-        assert.ok(state.shards.get(own)?.tombstone === false && !retirementOf(state, own));
+        assert.ok(state.shards.get(own)?.tombstone === false && !findRetiringSplit(state, own));
       assert.ok(openSplits(state).length <= 1);
       const decoder = new SnapshotDecoder();
       for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);

@@ -14,9 +14,9 @@ import { readMembership, writeMembership } from "../../../shared/raft/membership
 import type { ChildSlots } from "../../../shared/types/control.js";
 import type { Index, ShardId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { readList, readPlace, readWord, writeList, writePlace } from "./records.js";
+import { readEnumValue, readList, readReplicaLocation, writeList, writeReplicaLocation } from "./records.js";
 import type { ReadonlyTable } from "./table.js";
-import type { ReplicaPlace, ShardRecord } from "./types.js";
+import type { ReplicaLocation, ShardRecord } from "./types.js";
 
 /** A stage's index in this list is its number on disk, so new stages must be appended. */
 const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
@@ -51,11 +51,11 @@ export interface SplitChild extends SlotBounds {
   readonly shardId: ShardId;
   /** The membership of the parent, with new replica ids. */
   readonly membership: Membership;
-  readonly places: readonly ReplicaPlace[];
+  readonly places: readonly ReplicaLocation[];
 }
 
 /** How a keyspace grows. */
-export interface Growth {
+export interface KeyspaceGrowth {
   /** The number of shards at creation. A repeated request to create the keyspace is compared with it. */
   readonly createdShards: number;
   readonly wasCreatedAuto: boolean;
@@ -105,7 +105,7 @@ export type SplitCommand =
   | {
       readonly kind: "setWantedShards";
       readonly keyspace: string;
-      readonly wanted: Growth["wanted"];
+      readonly wanted: KeyspaceGrowth["wanted"];
       readonly allowsPause: boolean;
       readonly reason: string;
       readonly atMs: number;
@@ -126,7 +126,7 @@ export function openSplits({ splits }: Splits): SplitRecord[] {
  * Returns the split in which the shard gave its slots to its children, which "retired" the shard. Undefined if the
  * shard is not retired.
  */
-export function retirementOf({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
+export function findRetiringSplit({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
   const split = splits.get(shardId);
   return split?.stage === "published" || split?.stage === "done" ? split : undefined;
 }
@@ -136,7 +136,9 @@ export function retiredShardsOf(
   db: Splits & { readonly shards: ReadonlyTable<ShardId, ShardRecord> },
   keyspace: string,
 ): ShardId[] {
-  const own = [...db.splits.values()].filter((split) => split.keyspace === keyspace && retirementOf(db, split.shardId));
+  const own = [...db.splits.values()].filter(
+    (split) => split.keyspace === keyspace && findRetiringSplit(db, split.shardId),
+  );
   const kept = own.filter(({ shardId }) => db.shards.get(shardId)?.tombstone === false);
   return kept.map(({ shardId }) => shardId).sort((a, b) => a - b);
 }
@@ -150,7 +152,7 @@ export function writeSplit(w: ByteWriter, s: SplitRecord): void {
   w.u64(s.shardId).u64(s.splitId).text(s.keyspace).u8(STAGES.indexOf(s.stage));
   writeList(w, s.children, (to, child) => {
     writeMembership(to.u64(child.shardId).u32(child.firstSlot).u32(child.lastSlot), child.membership);
-    writeList(to, child.places, writePlace);
+    writeList(to, child.places, writeReplicaLocation);
   });
   w.u64(s.pauseMaxMs).u64(s.begunAtMs).u64(s.changedAtMs);
 }
@@ -160,13 +162,13 @@ export function readSplit(r: ByteReader): SplitRecord {
     shardId: r.u64(),
     splitId: r.u64(),
     keyspace: r.text(),
-    stage: readWord(r, STAGES),
+    stage: readEnumValue(r, STAGES),
     children: readList(r, (from) => ({
       shardId: from.u64(),
       firstSlot: from.u32(),
       lastSlot: from.u32(),
       membership: readMembership(from),
-      places: readList(from, readPlace),
+      places: readList(from, readReplicaLocation),
     })),
     pauseMaxMs: r.u64(),
     begunAtMs: r.u64(),
@@ -174,13 +176,13 @@ export function readSplit(r: ByteReader): SplitRecord {
   };
 }
 
-export function writeGrowth(w: ByteWriter, g: Growth): void {
+export function writeGrowth(w: ByteWriter, g: KeyspaceGrowth): void {
   writeWanted(w.u64(g.createdShards).u8(g.wasCreatedAuto ? 1 : 0), g)
     .u64(g.failures)
     .u64(g.failedAtMs);
 }
 
-export function readGrowth(r: ByteReader): Growth {
+export function readGrowth(r: ByteReader): KeyspaceGrowth {
   return {
     createdShards: r.u64(),
     wasCreatedAuto: r.bool(),
@@ -191,11 +193,14 @@ export function readGrowth(r: ByteReader): Growth {
   };
 }
 
-function writeWanted(w: ByteWriter, { wanted, allowsPause }: Pick<Growth, "wanted" | "allowsPause">): ByteWriter {
+function writeWanted(
+  w: ByteWriter,
+  { wanted, allowsPause }: Pick<KeyspaceGrowth, "wanted" | "allowsPause">,
+): ByteWriter {
   return (wanted === "auto" ? w.u8(1) : w.u8(0).u64(wanted)).u8(allowsPause ? 1 : 0);
 }
 
-function readWanted(r: ByteReader): Growth["wanted"] {
+function readWanted(r: ByteReader): KeyspaceGrowth["wanted"] {
   return r.bool() ? "auto" : r.u64();
 }
 

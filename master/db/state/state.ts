@@ -12,7 +12,7 @@ import { membersOf } from "../../../shared/types/membership.js";
 import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
-import { Sharing } from "./sharing.js";
+import { ShardRecordInterner } from "./sharing.js";
 import type { SlotBounds, SplitRecord } from "./splits.js";
 import { type ReadonlyTable, Table } from "./table.js";
 import {
@@ -22,7 +22,7 @@ import {
   type MasterLimits,
   type Operation,
   type Quarantine,
-  type Scheduler,
+  type SchedulerPauseState,
   type ShardDefaults,
   type ShardRecord,
 } from "./types.js";
@@ -52,7 +52,7 @@ export interface MasterView {
   readonly shardDefaults: ShardDefaults | undefined;
   /** The most recently started replacement of a master. It may have finished already. */
   readonly masterReplacement: MasterReplacement | undefined;
-  readonly scheduler: Scheduler;
+  readonly scheduler: SchedulerPauseState;
   readonly backups: BackupHistory;
   readonly hosts: ReadonlyTable<HostId, HostRecord>;
   readonly shards: ReadonlyTable<ShardId, ShardRecord>;
@@ -103,7 +103,7 @@ export class MasterState {
   lastOnlyKeyspace = "";
   shardDefaults: ShardDefaults | undefined;
   masterReplacement: MasterReplacement | undefined;
-  scheduler: Scheduler = { paused: false, reason: "", changedAtMs: 0 };
+  scheduler: SchedulerPauseState = { paused: false, reason: "", changedAtMs: 0 };
   backups: BackupHistory = NO_BACKUPS;
   history: readonly Operation[] = [];
   events: readonly EventRecord[] = [];
@@ -120,7 +120,7 @@ export class MasterState {
   #spentFrom = Number.POSITIVE_INFINITY;
   readonly #names = new Table<string, ShardId>();
   readonly #placedCounts = new Table<HostId, number>();
-  readonly #sharing = new Sharing();
+  readonly #sharing = new ShardRecordInterner();
   #tombstones = 0;
 
   get shards(): ReadonlyTable<ShardId, ShardRecord> {
@@ -182,7 +182,7 @@ export class MasterState {
   }
 
   #index(shard: ShardRecord, operation: Operation | undefined, by: 1 | -1): void {
-    for (const hostId of placesOf(shard, operation)) {
+    for (const hostId of currentAndPlannedHostsOf(shard, operation)) {
       const count = (this.#placedCounts.get(hostId) ?? 0) + by;
       if (count === 0) this.#placedCounts.delete(hostId);
       else this.#placedCounts.set(hostId, count);
@@ -242,7 +242,7 @@ export function* membersOfShard(
 }
 
 /** Returns the hosts that have a member of the shard, or will get one from the shard's open operation. */
-export function placesOf(shard: ShardRecord, operation: Operation | undefined): ReadonlySet<HostId> {
+export function currentAndPlannedHostsOf(shard: ShardRecord, operation: Operation | undefined): ReadonlySet<HostId> {
   const hosts = new Set<HostId>();
   if (shard.tombstone) return hosts;
   for (const [, hostId] of membersOfShard(shard)) hosts.add(hostId);

@@ -34,7 +34,7 @@ function compareKeys(a: string | number, b: string | number): number {
 }
 
 /** Compares two keys by iteration order. */
-export function compareInTable(a: string | number, b: string | number): number {
+export function compareByTableOrder(a: string | number, b: string | number): number {
   return bucketOf(a) - bucketOf(b) || compareKeys(a, b);
 }
 

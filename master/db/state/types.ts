@@ -61,7 +61,7 @@ export interface ShardSpec {
 }
 
 /** The location of a replica: its host, and the data set on which it was or will be started. */
-export interface ReplicaPlace {
+export interface ReplicaLocation {
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;
   readonly dataSetId: DataSetId;
@@ -84,7 +84,7 @@ export interface ShardRecord {
   /** The value of `MasterView.revision` when `spec` last changed. */
   readonly specRevision: number;
   /** The initial members. They are committed before any host is asked to create the shard, and never change. */
-  readonly bootstrap: readonly ReplicaPlace[];
+  readonly bootstrap: readonly ReplicaLocation[];
   /**
    * The membership with the highest (lineage, config change index) that a leader reported; undefined until the first
    * report.
@@ -122,7 +122,7 @@ export interface Quarantine {
 /**
  * Whether the scheduler is paused. While it is, the masters only restart replicas in place, and change nothing else.
  */
-export interface Scheduler {
+export interface SchedulerPauseState {
   readonly paused: boolean;
   readonly reason: string;
   /** Time of the last change; 0 = never. */
@@ -169,7 +169,7 @@ export type OperationState = "open" | "done" | "canceled" | "failed";
 export interface OperationStep {
   readonly kind: StepKind;
   /** All initial members for `create`; none for the steps of a split; otherwise exactly one replica. */
-  readonly targets: readonly ReplicaPlace[];
+  readonly targets: readonly ReplicaLocation[];
   /** The membership on which this step is based. Set at the start of each attempt. */
   readonly expectedLineage: number;
   readonly expectedCci: Index;

@@ -9,7 +9,7 @@ import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import { waitsText, waitText } from "../wait-text.js";
 
 /** The facts about a shard whose leader reports the confirmed membership. */
-export interface LedShard extends ShardFacts {
+export interface ShardFactsWithLeader extends ShardFacts {
   readonly leader: NonNullable<ShardFacts["leader"]>;
 }
 
@@ -18,7 +18,7 @@ export interface LedShard extends ShardFacts {
  * DL_ERR_WARMING_UP, DL_ERR_OPERATION_OPEN or DL_ERR_SHARD_NOT_READY, or DL_ERR_REJECTED if the masters are paused or
  * the shard is on hold.
  */
-export function changeable(ctx: PlanContext, shardId: ShardId): LedShard {
+export function requireChangeableShard(ctx: PlanContext, shardId: ShardId): ShardFactsWithLeader {
   const { db, detector } = ctx.view;
   const shard = db.shards.get(shardId);
   if (shard === undefined || shard.tombstone) {

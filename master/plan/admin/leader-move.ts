@@ -9,17 +9,17 @@ import { OpError } from "../../../shared/errors.js";
 import { troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { PlanContext } from "../context.js";
-import { isPreferredLeader, type LeaderConcern, leaderObstacle } from "../eligibility.js";
+import { findMemberLeaderConcern, isPreferredLeader, type LeaderConcern } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import { filterText } from "../placement/placement-rules.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
-import type { NotDone, PlannedAction, PlanView } from "../types.js";
+import type { PlannedAction, PlanView, WaitsForShard } from "../types.js";
 import { leadObstacleText } from "../wait-text.js";
-import type { LeadObstacle } from "../waits.js";
-import { changeable, type LedShard } from "./changeable.js";
+import type { LeaderTransferObstacle } from "../waits.js";
+import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
 
-export interface AcceptedLeader {
+export interface AcceptedLeaderTransfer {
   /** The id of the member on the host that the operator named. */
   readonly replicaId: ReplicaId;
   /** True if the member is the leader already. */
@@ -28,12 +28,12 @@ export interface AcceptedLeader {
 }
 
 /**
- * Validates an operator's request to move the shard's leadership to this host. Throws the errors of `changeable`, and
- * DL_ERR_UNSAFE if the replica on this host must not lead.
+ * Validates an operator's request to move the shard's leadership to this host. Throws the errors of
+ * `requireChangeableShard`, and DL_ERR_UNSAFE if the replica on this host must not lead.
  */
-export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeader {
+export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeaderTransfer {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
-  const facts = changeable(ctx, shardId);
+  const facts = requireChangeableShard(ctx, shardId);
   const target = facts.voters.find((m) => m.hostId === hostId);
   if (target === undefined) {
     const list = facts.voters.map((m) => m.hostId).join(", ");
@@ -46,7 +46,7 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
   const { info, hostId: from } = facts.leader;
   if (info.replicaId === replicaId)
     return { replicaId, leads: true, lines: [`replica ${replicaId} on ${hostId} leads`] };
-  const why = whyNotLead(ctx, facts, target);
+  const why = whyMemberCannotLead(ctx, facts, target);
   if (why !== undefined)
     throw new OpError(
       "DL_ERR_UNSAFE",
@@ -59,8 +59,12 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
 }
 
 /** The reason why the member may not lead; undefined if it may. */
-export function whyNotLead(ctx: PlanContext, facts: LedShard, target: MemberFacts): LeadObstacle | undefined {
-  const concern = leaderObstacle(ctx, facts, target, "admin");
+export function whyMemberCannotLead(
+  ctx: PlanContext,
+  facts: ShardFactsWithLeader,
+  target: MemberFacts,
+): LeaderTransferObstacle | undefined {
+  const concern = findMemberLeaderConcern(ctx, facts, target, "admin");
   if (concern !== undefined) return describeConcern(ctx, target, concern);
   const { shard, voters } = facts;
   const rule = ctx.rules(shard.spec).leader;
@@ -78,7 +82,7 @@ export function whyNotLead(ctx: PlanContext, facts: LedShard, target: MemberFact
  * Converts a concern into the obstacle that is shown to the operator. It covers the rows of `LEADER_ELIGIBILITY` that
  * forbid an admin request.
  */
-function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeadObstacle {
+function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeaderTransferObstacle {
   const { hostId, condition, match, trouble } = member;
   if (concern === "notLive" || concern === "unconfirmed") return { kind: "notLive", condition, match };
   if (concern === "applyTrouble" && trouble !== undefined) return { kind: "trouble", evidence: troubleText(trouble) };
@@ -89,22 +93,22 @@ function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderC
 
 interface Ordered {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly NotDone[];
+  readonly notDone: readonly WaitsForShard[];
 }
 
 /** Plans the leader transfers that operators have requested and that are still open. */
 export function transferRequestedLeaders(ctx: PlanContext): Ordered {
   const actions: PlannedAction[] = [];
-  const notDone: NotDone[] = [];
+  const notDone: WaitsForShard[] = [];
   for (const [shardId, replicaId] of ctx.mayPlan ? (ctx.view.requestedLeaders ?? []) : []) {
-    const facts = ledShard(ctx, shardId);
+    const facts = factsIfShardHasLeader(ctx, shardId);
     const target = facts?.voters.find((m) => m.replicaId === replicaId);
     if (facts === undefined || target === undefined) continue;
     ctx.noteLeaderChosen(shardId, replicaId);
     const { hostId, info } = facts.leader;
     if (info.replicaId === replicaId) continue;
     const text = `moving the leader to replica ${replicaId} on ${target.hostId}, as requested`;
-    const why = whyNotLead(ctx, facts, target);
+    const why = whyMemberCannotLead(ctx, facts, target);
     if (why !== undefined)
       notDone.push({ shardId, waits: [{ kind: "leaderRequest", replicaId, hostId: target.hostId, obstacle: why }] });
     if (why !== undefined || !ctx.takeTransfer(hostId, target.hostId)) continue;
@@ -116,7 +120,7 @@ export function transferRequestedLeaders(ctx: PlanContext): Ordered {
 }
 
 /** Returns the shard's facts, or undefined if the shard is deleted, is on hold, or has no leader. */
-export function ledShard(ctx: PlanContext, shardId: ShardId): LedShard | undefined {
+export function factsIfShardHasLeader(ctx: PlanContext, shardId: ShardId): ShardFactsWithLeader | undefined {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== undefined) return undefined;
   const facts: ShardFacts = shardFacts(ctx, shard, shard.confirmed);

@@ -7,7 +7,7 @@
  * within `coolMs`, so a module that keeps changing its answer causes only a limited number of snapshot transfers and
  * elections.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
@@ -15,18 +15,27 @@ import { startMove } from "../balance/moves.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import { hasPlanner } from "../placement/placement-rules.js";
+import { usesPlannerModule } from "../placement/placement-rules.js";
 import type { PlannedAction, ShardStatus } from "../types.js";
-import { type LeadObstacle, type ModuleStep, type MoveObstacle, NO_WAITS, type Wait } from "../waits.js";
-import type { LedShard } from "./changeable.js";
-import { ledShard, whyNotLead } from "./leader-move.js";
-import { whyForbidden } from "./replica-move.js";
+import {
+  type BlockedPlannerModuleStep,
+  type LeaderTransferObstacle,
+  type MoveObstacle,
+  NO_WAITS,
+  type Wait,
+} from "../waits.js";
+import type { ShardFactsWithLeader } from "./changeable.js";
+import { factsIfShardHasLeader, whyMemberCannotLead } from "./leader-move.js";
+import { whyMoveForbidden } from "./replica-move.js";
 
 /** An action, or the reason why it is not taken; undefined = there is nothing to do. */
-type Step = PlannedAction | { readonly blocked: ModuleStep } | undefined;
+type Step = PlannedAction | { readonly blocked: BlockedPlannerModuleStep } | undefined;
 
 /** Returns the next steps towards the module's placements. Adds the reason for each blocked step to `statuses`. */
-export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardStatus>): Sliced<PlannedAction[]> {
+export function* followPlannerModule(
+  ctx: PlanContext,
+  statuses: Map<ShardId, ShardStatus>,
+): SteppedComputation<PlannedAction[]> {
   const actions: PlannedAction[] = [];
   if (!ctx.mayPlan) return actions;
   for (const wanted of ctx.view.planner?.placements ?? []) {
@@ -34,8 +43,8 @@ export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardSta
     const { shardId } = wanted;
     const status = statuses.get(shardId);
     if (status !== undefined && status.health !== "healthy") continue;
-    const facts = ledShard(ctx, shardId);
-    if (facts === undefined || facts.shard.operationId !== 0 || !hasPlanner(facts.shard.spec)) continue;
+    const facts = factsIfShardHasLeader(ctx, shardId);
+    if (facts === undefined || facts.shard.operationId !== 0 || !usesPlannerModule(facts.shard.spec)) continue;
     const waits: Wait[] = [];
     for (const step of stepsOf(ctx, facts, wanted)) {
       if (step === undefined) continue;
@@ -62,7 +71,7 @@ export function* followPlanner(ctx: PlanContext, statuses: Map<ShardId, ShardSta
 }
 
 /** Yields the possible steps for a shard. It is lazy, because computing a step already counts it against the limits. */
-function* stepsOf(ctx: PlanContext, facts: LedShard, wanted: ShardPlacement): Generator<Step> {
+function* stepsOf(ctx: PlanContext, facts: ShardFactsWithLeader, wanted: ShardPlacement): Generator<Step> {
   const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
   yield move(ctx, facts, { name: "voter", members: facts.voters, hostIds: wanted.voters, why });
   yield move(ctx, facts, { name: "witness", members: facts.witnesses, hostIds: wanted.witnesses, why });
@@ -78,7 +87,7 @@ interface Group {
   readonly why: string;
 }
 
-function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }: Group): Step {
+function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, hostIds, why }: Group): Step {
   if (hostIds === undefined) return undefined;
   if (hostIds.length !== members.length)
     return { blocked: { kind: "count", role: name, wanted: hostIds.length, members: members.length } };
@@ -90,7 +99,7 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
   // member in the same zone.
   for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
     for (const oldMember of leaving) {
-      const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyForbidden(ctx, facts, oldMember, host);
+      const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyMoveForbidden(ctx, facts, oldMember, host);
       if (obstacle !== undefined) {
         refusal ??= { blocked: { kind: "move", hostId: host.hostId, obstacle } };
         continue;
@@ -105,7 +114,7 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
 /** The reason why the move must wait; undefined if it need not. */
 function whyLater(
   ctx: PlanContext,
-  { shard }: LedShard,
+  { shard }: ShardFactsWithLeader,
   oldMember: MemberFacts,
   { hostId }: HostRecord,
 ): MoveObstacle | undefined {
@@ -120,15 +129,15 @@ function whyLater(
   return ctx.mayMove(oldMember.hostId, hostId) ? undefined : { kind: "moveLimit" };
 }
 
-function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): Step {
+function lead(ctx: PlanContext, facts: ShardFactsWithLeader, hostId: HostId, why: string): Step {
   const { shard, leader } = facts;
   if (leader.hostId === hostId) return undefined;
-  const blocked = (obstacle: LeadObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
+  const blocked = (obstacle: LeaderTransferObstacle): Step => ({ blocked: { kind: "lead", hostId, obstacle } });
   const target = facts.voters.find((m) => m.hostId === hostId);
   if (target === undefined) return blocked({ kind: "noVoter" });
   if (ctx.memory.isCooling(["leaderChosen", shard.shardId])) return blocked({ kind: "chosenLately" });
   if (ctx.memory.isCooling(["leaderLeft", shard.shardId, hostId])) return blocked({ kind: "justLeft" });
-  const against = whyNotLead(ctx, facts, target);
+  const against = whyMemberCannotLead(ctx, facts, target);
   if (against !== undefined) return blocked(against);
   if (!ctx.takeTransfer(leader.hostId, hostId)) return blocked({ kind: "transferLimit" });
   ctx.memory.startCooldown(["leaderLeft", shard.shardId, leader.hostId]);

@@ -8,18 +8,18 @@
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
-import { type Command, type HostRecord, targetOf } from "../../db/index.js";
+import { type Command, type HostRecord, stepTargetOf } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
-import { compareRanks, spreadCost, whyNot } from "../placement/placement.js";
-import { guardStep } from "../repair/quorum-guard.js";
-import { stepsFor } from "../repair/repair.js";
-import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import { compareRanks, spreadCost, whyHostCannotTakeReplica } from "../placement/placement.js";
+import { checkQuorumForStep } from "../repair/quorum-guard.js";
+import { buildAdditionSteps } from "../repair/repair.js";
+import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { moveObstacleText } from "../wait-text.js";
 import type { MoveObstacle } from "../waits.js";
-import { changeable } from "./changeable.js";
+import { requireChangeableShard } from "./changeable.js";
 
 export interface MoveRequest {
   readonly shardId: ShardId;
@@ -45,16 +45,16 @@ export interface AcceptedMove {
 }
 
 /**
- * Validates an operator's request to move a replica, and builds the command for it. Throws the errors of `changeable`,
- * DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and DL_ERR_UNSAFE if the quorum, the
- * placement rules or the new host forbid the move.
+ * Validates an operator's request to move a replica, and builds the command for it. Throws the errors of
+ * `requireChangeableShard`, DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and
+ * DL_ERR_UNSAFE if the quorum, the placement rules or the new host forbid the move.
  */
 export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
   const { shardId, from, to, why } = order;
   const repeated = repeatedMove(view, order);
   if (repeated !== undefined) return repeated;
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
-  const facts = changeable(ctx, shardId);
+  const facts = requireChangeableShard(ctx, shardId);
   const host = view.db.hosts.get(to);
   if (host === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", to);
   const oldMember = facts.members.find((m) => m.hostId === from);
@@ -65,7 +65,7 @@ export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
       `shard ${shardId} has no replica on ${from}, its members are on ${list}`,
     );
   }
-  const forbidden = whyForbidden(ctx, facts, oldMember, host);
+  const forbidden = whyMoveForbidden(ctx, facts, oldMember, host);
   if (forbidden !== undefined)
     throw new OpError(
       "DL_ERR_UNSAFE",
@@ -76,7 +76,12 @@ export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
   if (facts.leader.info.replicaId === replicaId)
     lines.push("it is the leader, and transfers leadership before it is removed");
   if (oldMember.role !== "witness") lines.push(...ctx.capacity.warnings(to, shardId));
-  const command = openMove(facts, { oldMember, host, why: `move to ${to} requested: ${why}`, atMs: view.wallClockMs });
+  const command = buildMoveCommand(facts, {
+    oldMember,
+    host,
+    why: `move to ${to} requested: ${why}`,
+    atMs: view.wallClockMs,
+  });
   return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, oldMember, host) };
 }
 
@@ -85,8 +90,8 @@ function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveRequest): Acc
   const shard = db.shards.get(shardId);
   const operation = db.operations.get(shard?.operationId ?? 0);
   const nothing = { command: undefined, against: "" };
-  const leaves = operation === undefined ? undefined : targetOf(operation, "remove");
-  if (operation !== undefined && leaves?.hostId === from && targetOf(operation, "join")?.hostId === to) {
+  const leaves = operation === undefined ? undefined : stepTargetOf(operation, "remove");
+  if (operation !== undefined && leaves?.hostId === from && stepTargetOf(operation, "join")?.hostId === to) {
     const { operationId } = operation;
     return {
       ...nothing,
@@ -107,7 +112,7 @@ function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveRequest): Acc
 }
 
 /** The reason why the move is forbidden; undefined if it is allowed. */
-export function whyForbidden(
+export function whyMoveForbidden(
   ctx: PlanContext,
   facts: ShardFacts,
   oldMember: MemberFacts,
@@ -116,17 +121,17 @@ export function whyForbidden(
   const { shard, voters } = facts;
   const { spec, shardId, dataSets } = shard;
   const { role, replicaId } = oldMember;
-  const unsafe = guardStep(facts, { kind: role === "witness" ? "addWitness" : "addNonVoting" });
+  const unsafe = checkQuorumForStep(facts, { kind: role === "witness" ? "addWitness" : "addNonVoting" });
   if (unsafe !== undefined) return { kind: "unsafe", guard: unsafe };
   if (role === "witness" && !dataSets.has(replicaId)) return { kind: "manualWitness" };
   const lost = voters.find((m) => m.lost && m !== oldMember);
   if (lost !== undefined) return { kind: "lostVoter", replicaId: lost.replicaId, hostId: lost.hostId };
   if (voters.length !== spec.voters) return { kind: "voterCount", voters: voters.length, wanted: spec.voters };
-  const taken = hostsHolding(ctx, facts);
+  const taken = hostsWithReplicaOf(ctx, facts);
   if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
-  const staying = stayingHosts(facts, oldMember);
+  const staying = remainingVoterHosts(facts, oldMember);
   const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "order" as const };
-  const unfit = whyNot(ctx, host, request);
+  const unfit = whyHostCannotTakeReplica(ctx, host, request);
   if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
   return role === "nonVoting" && !isWantedThere(ctx, facts, oldMember, host)
     ? { kind: "noSlot", hostId: host.hostId }
@@ -157,7 +162,7 @@ function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, {
   const { balance } = ctx.rules(spec);
   if (balance === "off") return "";
   if (balance === "planner") return "the shard has the rule balance=planner, so the planner module may move it back";
-  const about = { spec, role: oldMember.role, staying: stayingHosts(facts, oldMember) };
+  const about = { spec, role: oldMember.role, staying: remainingVoterHosts(facts, oldMember) };
   if (compareRanks(spreadCost(ctx, about, hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0) return "";
   return `on ${hostId} it shares a label, machine, zone or region with more members than on ${oldMember.hostId}`;
 }
@@ -169,7 +174,7 @@ interface Move {
   readonly atMs: number;
 }
 
-export function openMove(
+export function buildMoveCommand(
   { shard, membership, nonVotings }: ShardFacts,
   { oldMember, host, why, atMs }: Move,
 ): Extract<Command, { readonly kind: "openOperation" }> {
@@ -179,7 +184,7 @@ export function openMove(
   const [member] = nonVotings.filter((one) => one.hostId === host.hostId);
   const place = { replicaId: member?.replicaId ?? 0, hostId: host.hostId, dataSetId: host.dataSetId };
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
-  const steps = stepsFor(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
+  const steps = buildAdditionSteps(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
   const operation = role === "witness" ? "addWitness" : "move";
   const reason = `replica ${replicaId} on ${hostId}: ${why}`;
   const { lineage, configChangeIndex: cci } = membership;

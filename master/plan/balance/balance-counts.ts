@@ -12,7 +12,7 @@ export const TOLERATED_SHARE = 0.05;
  * that moving hot shards may cause. The minimum is normally 2. It is 1 if a keyspace has `--shards auto`, because such
  * a keyspace may have only one shard per host, and a difference of 2 would leave hosts idle.
  */
-export function toleranceOf({ view }: PlanContext, mean: number): number {
+export function balanceToleranceOf({ view }: PlanContext, mean: number): number {
   const hasAutoShards = [...view.db.keyspaces.values()].some(({ growth }) => growth?.wanted === "auto");
   return Math.max(hasAutoShards ? 1 : 2, Math.ceil(TOLERATED_SHARE * mean));
 }
@@ -23,11 +23,11 @@ export function replicaCounts(
   hosts: readonly HostRecord[],
 ): { readonly counts: Map<HostId, number>; readonly tolerance: number } {
   const counts = new Map(hosts.map(({ hostId }) => [hostId, ctx.weightOf(hostId)]));
-  return { counts, tolerance: toleranceOf(ctx, [...counts.values()].reduce((a, b) => a + b, 0) / hosts.length) };
+  return { counts, tolerance: balanceToleranceOf(ctx, [...counts.values()].reduce((a, b) => a + b, 0) / hosts.length) };
 }
 
 /** The hosts with the highest and the lowest count; undefined if they are within the tolerance. */
-export function extremesOf(counts: ReadonlyMap<HostId, number>, tolerance: number): Imbalance | undefined {
+export function findCountImbalance(counts: ReadonlyMap<HostId, number>, tolerance: number): Imbalance | undefined {
   const sorted = [...counts].map(([hostId, count]) => ({ hostId, count })).sort((a, b) => a.count - b.count);
   const [fewest, most] = [sorted[0], sorted.at(-1)];
   return fewest && most && most.count - fewest.count > tolerance ? { most, fewest } : undefined;
@@ -38,7 +38,7 @@ export function extremesOf(counts: ReadonlyMap<HostId, number>, tolerance: numbe
  * belong to no keyspace. Balancing spreads each group separately, because the shards of one group tend to have a
  * similar load.
  */
-export function groupNamer({ keyspaces }: MasterView): (shard: ShardRecord) => string {
+export function createBalanceGroupNamer({ keyspaces }: MasterView): (shard: ShardRecord) => string {
   const names = new Map<ShardId, string>();
   for (const { name, ranges } of keyspaces.values()) {
     const group = `keyspace ${name}`;

@@ -12,18 +12,18 @@
  * The balancer runs in rounds, each of which requests a batch of transfers. A round begins only when the reports show
  * the result of the previous round.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { hostObstacle, isPreferredLeader } from "../eligibility.js";
+import { findHostLeaderConcern, isPreferredLeader } from "../eligibility.js";
 import type { PlannedAction } from "../types.js";
 import type { LeaderlessHostCause, Wait } from "../waits.js";
-import { extremesOf } from "./balance-counts.js";
+import { findCountImbalance } from "./balance-counts.js";
 import { isCpuUneven } from "./cpu-loads.js";
-import { evenOut } from "./even-leaders.js";
-import { relieveHotHosts, type StuckShard } from "./hot-shards.js";
-import { isInFlight, reviewTransfers } from "./leader-backoff.js";
-import { LeaderRound } from "./leader-round.js";
+import { evenOutLeaderCounts } from "./even-leaders.js";
+import { type BlockedHotShard, relieveHotHosts } from "./hot-shards.js";
+import { isLeaderTransferInFlight, updateLeaderBackoffs } from "./leader-backoff.js";
+import { LeaderBalancingRun } from "./leader-round.js";
 
 /**
  * The pause after a round that requested transfers (`active`), and after a round that did not (`idle`). The pause is at
@@ -35,25 +35,27 @@ const EXPLAINED_MAX = 4;
 
 export interface LeaderBalance {
   readonly actions: readonly PlannedAction[];
-  readonly stuck?: StuckShard | undefined;
+  readonly stuck?: BlockedHotShard | undefined;
 }
 
 /**
  * Runs one round of leader balancing, if one is due. The reasons for the remaining imbalances are stored in
  * `ctx.memory.leaderBalance`.
  */
-export function* balanceLeaders(ctx: PlanContext): Sliced<LeaderBalance> {
+export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBalance> {
   const { memory, view } = ctx;
   const last = memory.leaderBalance;
   if (!ctx.mayPlan) {
     memory.leaderBalance = { ...last, balancedAt: undefined, waits: [] };
     return { actions: [] };
   }
-  if (memory.isCooling(["leaderRound"]) || last.lastRound.some((transfer) => isInFlight(ctx, transfer))) {
+  if (memory.isCooling(["leaderRound"]) || last.lastRound.some((transfer) => isLeaderTransferInFlight(ctx, transfer))) {
     memory.cluster.keep("loadUneven");
     return { actions: [] };
   }
-  const eligible = ctx.hosts.map(({ hostId }) => hostId).filter((hostId) => !hostObstacle(ctx, hostId, "balance"));
+  const eligible = ctx.hosts
+    .map(({ hostId }) => hostId)
+    .filter((hostId) => !findHostLeaderConcern(ctx, hostId, "balance"));
   const isHot = isCpuUneven(ctx, eligible) && memory.cluster.hasLasted("loadUneven", view.config.calmMs);
   const stop = whyStopped(ctx);
   // Counting the leaders of all shards is most of the work, so an idle master skips it until one of its inputs changes.
@@ -62,9 +64,9 @@ export function* balanceLeaders(ctx: PlanContext): Sliced<LeaderBalance> {
     memory.startCooldown(["leaderRound"], PAUSE.idle.ms);
     return { actions: [] };
   }
-  const { watched, backoffs } = reviewTransfers(ctx, new Set(eligible));
+  const { watched, backoffs } = updateLeaderBackoffs(ctx, new Set(eligible));
   const receivers = eligible.filter((hostId) => ctx.nowMs >= (backoffs.get(hostId)?.untilMs ?? 0));
-  const round = new LeaderRound(ctx, new Set(receivers));
+  const round = new LeaderBalancingRun(ctx, new Set(receivers));
   yield* round.countLeaders();
   const stuck = stop === undefined ? yield* improve(round, isHot) : undefined;
   const { actions, transfers, total, isCutShort } = round;
@@ -88,7 +90,7 @@ function whyStopped({ view }: PlanContext): "window" | "hostsFailing" | undefine
   return view.detector.failingAlike === undefined ? undefined : "hostsFailing";
 }
 
-function* improve(round: LeaderRound, isHot: boolean): Sliced<StuckShard | undefined> {
+function* improve(round: LeaderBalancingRun, isHot: boolean): SteppedComputation<BlockedHotShard | undefined> {
   yield* followRules(round);
   const groups = [...round.groups.values()];
   // Rotate the groups randomly. Otherwise, if a limit cuts every round short, the last groups would never be balanced.
@@ -96,13 +98,13 @@ function* improve(round: LeaderRound, isHot: boolean): Sliced<StuckShard | undef
   for (const tallies of [[round.total], groups]) {
     // Try single transfers first, because a chain of transfers interrupts more shards for the same gain.
     for (const lengthMax of [1, Number.POSITIVE_INFINITY])
-      for (const tally of tallies) yield* evenOut(round, tally, lengthMax);
+      for (const tally of tallies) yield* evenOutLeaderCounts(round, tally, lengthMax);
   }
   // Move hot shards only in a round without other transfers, because the reported load does not reflect those yet.
   return isHot && round.actions.length === 0 ? yield* relieveHotHosts(round) : undefined;
 }
 
-function* followRules(round: LeaderRound): Sliced<void> {
+function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
   const { ctx, total } = round;
   for (const led of round.misplaced) {
     yield;
@@ -114,13 +116,13 @@ function* followRules(round: LeaderRound): Sliced<void> {
   }
 }
 
-function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>): Wait[] {
+function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whyStopped>): Wait[] {
   const { ctx, total, groups, receivers } = round;
   // Include hosts that have replicas but that placement rules keep from leading any shard. That is an imbalance too.
   for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
   return [total, ...(groups.size > 1 ? groups.values() : [])]
     .flatMap(({ name, counts, tolerance, obstacles }): Wait[] => {
-      const uneven = extremesOf(counts, tolerance);
+      const uneven = findCountImbalance(counts, tolerance);
       const causes = stop === undefined ? [...obstacles, ...(round.isCutShort ? ["limit" as const] : [])] : [stop];
       return uneven === undefined ? [] : [{ kind: "unevenLeaders", shards: name, ...uneven, obstacles: causes }];
     })
@@ -130,9 +132,9 @@ function explainTallies(round: LeaderRound, stop: ReturnType<typeof whyStopped>)
 /**
  * Explains why running hosts that have replicas, but fewer than their share of the leaders, may not get more leaders.
  */
-function explainHosts({ ctx, total, receivers }: LeaderRound): Wait[] {
+function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): Wait[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
-    const concern = hostObstacle(ctx, hostId, "balance");
+    const concern = findHostLeaderConcern(ctx, hostId, "balance");
     if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";
     if (concern === "hostCrashed" || concern === "hostNew" || concern === "diskFull") return concern;
     // No explanation is needed if the operator has taken the host out of use, or if the cause is reported elsewhere.

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { apart, join, LONG_MS, leaders, many, moves, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../../test/sim/planner/planner-world.js";
-import { thrashOf } from "../index.js";
+import { countRepeatedMoves } from "../index.js";
 
 function stored(world: World): Map<string, number> {
   return new Map([...world.hosts].map(([hostId, host]) => [hostId, host.replicas.size]));
@@ -29,7 +29,7 @@ test("non-voting members also move, and keep their role", () => {
   const readers = world.state.history.filter((o) => o.kind === "move" && o.steps.every((s) => s.kind !== "promote"));
   assert.ok(readers.length > 0);
   assert.ok(readers.every((o) => o.state === "done"));
-  assert.deepEqual(thrashOf(world.state).moves, moves(world));
+  assert.deepEqual(countRepeatedMoves(world.state).moves, moves(world));
 });
 
 /** Each replica takes a gigabyte. `sizes`: disk sizes by host, in gigabytes. */
@@ -65,7 +65,7 @@ test("replicas leave a nearly full disk, only as many as needed, and do not retu
   settled(world);
   assert.equal(moves(world), needed);
   for (let i = 0; i < 10; i++) assert.deepEqual(world.step().actions, []);
-  assert.equal(thrashOf(world.state).again, 0);
+  assert.equal(countRepeatedMoves(world.state).again, 0);
 });
 
 test("a full disk gets nothing although its host has the fewest replicas", () => {

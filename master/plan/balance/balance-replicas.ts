@@ -6,21 +6,28 @@
  * at most once per `coolMs`.
  */
 
-import { filterSliced, type Sliced } from "../../../shared/scheduling/sliced.js";
+import { filterInSteps, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { compareInTable, type HostRecord, type ShardRecord } from "../../db/index.js";
+import { compareByTableOrder, type HostRecord, type ShardRecord } from "../../db/index.js";
 import { HOST_STATES } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { compareRanks, crowdingBetween, placeReplica, spreadCost } from "../placement/placement.js";
+import { compareRanks, placeReplica, sharedDomainScoreBetween, spreadCost } from "../placement/placement.js";
 import { chooseNonVoterToPromote } from "../repair/repair.js";
 import { transferWeight } from "../repair/transfer-weight.js";
-import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
+import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { BalanceObstacle } from "../waits.js";
-import { extremesOf, replicaCounts } from "./balance-counts.js";
-import { ReplicaRound } from "./even-replicas.js";
-import type { StuckShard } from "./hot-shards.js";
-import { factsIfMovable, inUse, type Moved, mayBalance, recentMoves, startMove } from "./moves.js";
+import { findCountImbalance, replicaCounts } from "./balance-counts.js";
+import { ReplicaBalancingRun } from "./even-replicas.js";
+import type { BlockedHotShard } from "./hot-shards.js";
+import {
+  factsIfMovable,
+  hostsInService,
+  mayMoveForBalance,
+  recentMoves,
+  type ShardMoveHistory,
+  startMove,
+} from "./moves.js";
 
 /** The maximum number of shards that one round of balancing checks for better hosts. */
 const PATROL_MAX = 4_000;
@@ -34,14 +41,18 @@ const SMALL_MOVES_PAUSE_MS = 500;
  * Plans the replica moves of one balancing round, if one is due. The reasons for a remaining imbalance are stored in
  * `ctx.memory.replicaWaits`. `isBusy` is true if repairs or splits are in progress, or are queued behind a limit.
  */
-export function* balanceReplicas(ctx: PlanContext, isBusy: boolean, stuck?: StuckShard): Sliced<PlannedAction[]> {
+export function* balanceReplicas(
+  ctx: PlanContext,
+  isBusy: boolean,
+  stuck?: BlockedHotShard,
+): SteppedComputation<PlannedAction[]> {
   const { memory, view } = ctx;
-  const hosts = inUse(ctx);
+  const hosts = hostsInService(ctx);
   if (hosts.length < 2 || !ctx.mayPlan) return [];
   const obstacle = whyNotCalm(ctx, isBusy);
   if (obstacle !== undefined) {
     const { counts, tolerance } = replicaCounts(ctx, hosts);
-    if (extremesOf(counts, tolerance) !== undefined || (view.crowded?.size ?? 0) > 0)
+    if (findCountImbalance(counts, tolerance) !== undefined || (view.crowded?.size ?? 0) > 0)
       memory.replicaWaits = [{ kind: "balancing", obstacle }];
     return [];
   }
@@ -56,7 +67,7 @@ export function* balanceReplicas(ctx: PlanContext, isBusy: boolean, stuck?: Stuc
   memory.startCooldown(["balanceRound"]);
   const recent = recentMoves(ctx);
   yield* improveSpread(ctx, recent, actions);
-  const round = new ReplicaRound(ctx, hosts, recent);
+  const round = new ReplicaBalancingRun(ctx, hosts, recent);
   actions.push(...(yield* round.evenOut()));
   if (actions.some(({ shardId }) => transferWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
   if (actions.length === 0) memory.replicaWaits = round.explain();
@@ -84,7 +95,11 @@ function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefi
 }
 
 /** Moves voters to hosts that fit the placement rules or the spread better. */
-function* improveSpread(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, actions: PlannedAction[]): Sliced<void> {
+function* improveSpread(
+  ctx: PlanContext,
+  recent: ReadonlyMap<ShardId, ShardMoveHistory>,
+  actions: PlannedAction[],
+): SteppedComputation<void> {
   for (const shardId of yield* patrol(ctx)) {
     yield;
     const shard = recent.get(shardId)?.isCooling === true ? undefined : ctx.view.db.shards.get(shardId);
@@ -96,10 +111,10 @@ function* improveSpread(ctx: PlanContext, recent: ReadonlyMap<ShardId, Moved>, a
 }
 
 /**
- * Returns the shards that may be badly spread, sorted by `compareInTable`. With many shards, each round checks only
- * every n-th id, starting at an offset that depends on the seed.
+ * Returns the shards that may be badly spread, sorted by `compareByTableOrder`. With many shards, each round checks
+ * only every n-th id, starting at an offset that depends on the seed.
  */
-function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
+function* patrol(ctx: PlanContext): SteppedComputation<readonly ShardId[]> {
   const { shards, nextShardId } = ctx.view.db;
   const parts = Math.max(1, Math.ceil(shards.size / PATROL_MAX));
   function* ids(): Generator<ShardId> {
@@ -107,8 +122,8 @@ function* patrol(ctx: PlanContext): Sliced<readonly ShardId[]> {
   }
   // This is most of an idle master's work, and a lookup in a plain map is faster than one in the table.
   const hosts = new Map(ctx.hosts.map((host) => [host.hostId, host]));
-  const found = yield* filterSliced(ids(), (shardId) => isCrowded(ctx, shards.get(shardId), hosts));
-  return found.sort(compareInTable);
+  const found = yield* filterInSteps(ids(), (shardId) => isCrowded(ctx, shards.get(shardId), hosts));
+  return found.sort(compareByTableOrder);
 }
 
 /**
@@ -121,7 +136,9 @@ function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: Reado
   // Most shards have no rules, so each of their hosts is looked up only once.
   if (spec.placement.length === 0) {
     const hosts = hostIds.map((hostId) => byId.get(hostId));
-    return hosts.some((host, at) => !host || hosts.some((other, i) => i > at && crowdingBetween(host, other) > 0));
+    return hosts.some(
+      (host, at) => !host || hosts.some((other, i) => i > at && sharedDomainScoreBetween(host, other) > 0),
+    );
   }
   return hostIds.some((hostId) => {
     const staying = hostIds.filter((other) => other !== hostId);
@@ -131,9 +148,9 @@ function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: Reado
 
 function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undefined {
   const { spec, shardId } = facts.shard;
-  const taken = hostsHolding(ctx, facts);
+  const taken = hostsWithReplicaOf(ctx, facts);
   for (const oldMember of facts.voters) {
-    const about = { spec, role: "voter" as const, staying: stayingHosts(facts, oldMember) };
+    const about = { spec, role: "voter" as const, staying: remainingVoterHosts(facts, oldMember) };
     const cost = spreadCost(ctx, about, oldMember.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
@@ -162,7 +179,11 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
  * Moves a follower of a hot shard to a less busy host, so that this host can lead the shard afterwards. The move is
  * made only if the hosts' numbers of replicas stay within the tolerance.
  */
-function moveFollowerOfHotShard(ctx: PlanContext, hosts: readonly HostRecord[], stuck: StuckShard): PlannedAction[] {
+function moveFollowerOfHotShard(
+  ctx: PlanContext,
+  hosts: readonly HostRecord[],
+  stuck: BlockedHotShard,
+): PlannedAction[] {
   const moved = recentMoves(ctx).get(stuck.shard.shardId);
   // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
   if (moved?.isCooling === true || ctx.memory.isCooling(["hotFollowerMoved"])) return [];
@@ -176,7 +197,8 @@ function moveFollowerOfHotShard(ctx: PlanContext, hosts: readonly HostRecord[], 
     if (to === undefined || moved?.from.has(hostId) === true) continue;
     for (const oldMember of followers) {
       const gap = ctx.weightOf(hostId) + 1 - (ctx.weightOf(oldMember.hostId) - 1);
-      if (gap > tolerance || !ctx.mayMove(oldMember.hostId, hostId) || !mayBalance(ctx, facts, oldMember, to)) continue;
+      if (gap > tolerance || !ctx.mayMove(oldMember.hostId, hostId) || !mayMoveForBalance(ctx, facts, oldMember, to))
+        continue;
       ctx.memory.startCooldown(["hotFollowerMoved"]);
       return [startMove(ctx, facts, { oldMember, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
     }

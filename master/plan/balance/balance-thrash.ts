@@ -7,14 +7,14 @@ import type { MasterView } from "../../db/index.js";
 
 const LATELY_MS = 3_600_000;
 
-export interface Thrash {
+export interface RepeatedMoveCounts {
   /** Number of completed moves in the history of operations. */
   readonly moves: number;
   /** How many of these moves concerned a shard that had been moved less than an hour before. */
   readonly again: number;
 }
 
-export function thrashOf({ history }: Pick<MasterView, "history">): Thrash {
+export function countRepeatedMoves({ history }: Pick<MasterView, "history">): RepeatedMoveCounts {
   const last = new Map<ShardId, number>();
   let moves = 0;
   let again = 0;

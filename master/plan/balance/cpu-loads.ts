@@ -4,7 +4,7 @@
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import type { LedShard } from "./leader-tally.js";
+import type { ShardLeadership } from "./leader-tally.js";
 
 /** The load of two hosts counts as uneven if their CPU use differs by at least this much. */
 const CPU_GAP_PERCENT = 30;
@@ -31,11 +31,11 @@ export class CpuLoads {
     this.#receivers = receivers;
   }
 
-  add(led: LedShard): void {
-    this.#requests.set(led.leader.hostId, (this.#requests.get(led.leader.hostId) ?? 0) + requestsOf(led));
+  add(led: ShardLeadership): void {
+    this.#requests.set(led.leader.hostId, (this.#requests.get(led.leader.hostId) ?? 0) + shardRequestRate(led));
   }
 
-  move(led: LedShard, to: HostId): void {
+  move(led: ShardLeadership, to: HostId): void {
     this.#added.set(led.leader.hostId, (this.#added.get(led.leader.hostId) ?? 0) - this.percentOf(led));
     this.#added.set(to, (this.#added.get(to) ?? 0) + this.percentOf(led));
   }
@@ -43,13 +43,13 @@ export class CpuLoads {
   /**
    * Estimates the shard's CPU use, by dividing its leader's host's CPU use among the shards led there by request rate.
    */
-  percentOf(led: LedShard): number {
-    const [{ hostId }, requests] = [led.leader, requestsOf(led)];
+  percentOf(led: ShardLeadership): number {
+    const [{ hostId }, requests] = [led.leader, shardRequestRate(led)];
     return requests === 0 ? 0 : (this.#reported(hostId) * requests) / (this.#requests.get(hostId) ?? requests);
   }
 
   /** Returns the hosts that are so much less busy that they should lead this shard instead, the least busy first. */
-  coolerHosts(led: LedShard): HostId[] {
+  coolerHosts(led: ShardLeadership): HostId[] {
     const limit = this.#expected(led.leader.hostId) - Math.max(CPU_GAP_PERCENT, this.percentOf(led) / GAP_SHARE_MAX);
     const cooler = [...this.#receivers].filter(
       (hostId) => this.#reported(hostId) > 0 && this.#expected(hostId) <= limit,
@@ -58,7 +58,7 @@ export class CpuLoads {
   }
 
   /** True if this transfer, which would only even out the numbers of leaders, would bring load back to a busy host. */
-  wouldUndoRelief(led: LedShard, to: HostId): boolean {
+  wouldUndoRelief(led: ShardLeadership, to: HostId): boolean {
     const { memory } = this.#ctx;
     const { hostId, info } = led.leader;
     // A new leader takes some seconds to measure its load, and looks idle until then.
@@ -88,6 +88,6 @@ export class CpuLoads {
  * Returns the shard's requests per second. It is 1 if the leader's host reports no load, so that all its shards count
  * the same.
  */
-export function requestsOf({ leader: { info } }: LedShard): number {
+export function shardRequestRate({ leader: { info } }: ShardLeadership): number {
   return info.load === undefined ? 1 : info.load.writesPerSecond + info.load.readsPerSecond;
 }

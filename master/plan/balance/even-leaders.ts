@@ -9,10 +9,10 @@
  *
  * Invariant: a chain for a group makes neither the total nor another group less even. So the transfers come to an end.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import type { LeaderRound } from "./leader-round.js";
-import type { LeaderTally, LedShard } from "./leader-tally.js";
+import type { LeaderBalancingRun } from "./leader-round.js";
+import type { LeaderTally, ShardLeadership } from "./leader-tally.js";
 
 /**
  * Limits the searches of a balancing round to a few times the cost of counting the leaders, because repairs have to
@@ -20,7 +20,7 @@ import type { LeaderTally, LedShard } from "./leader-tally.js";
  */
 const SEARCH_STEPS_MAX = { base: 200_000, perShard: 10 };
 
-type Chain = readonly { readonly led: LedShard; readonly to: HostId }[];
+type Chain = readonly { readonly led: ShardLeadership; readonly to: HostId }[];
 
 /**
  * The end of an unfinished chain of transfers: `hostId` still has to pass on the leadership of one shard in `tally`.
@@ -36,7 +36,11 @@ interface OpenEnd {
 }
 
 /** Transfers leaderships away from the hosts with the most, until no chain of up to `lengthMax` transfers helps. */
-export function* evenOut(round: LeaderRound, tally: LeaderTally, lengthMax: number): Sliced<void> {
+export function* evenOutLeaderCounts(
+  round: LeaderBalancingRun,
+  tally: LeaderTally,
+  lengthMax: number,
+): SteppedComputation<void> {
   const stepsMax = SEARCH_STEPS_MAX.base + SEARCH_STEPS_MAX.perShard * round.ctx.view.db.shards.size;
   const donors = new Set(tally.counts.keys());
   while (donors.size > 0 && !round.isCutShort) {
@@ -58,7 +62,7 @@ export function* evenOut(round: LeaderRound, tally: LeaderTally, lengthMax: numb
  * the tally more even.
  */
 class ChainSearch {
-  readonly #round: LeaderRound;
+  readonly #round: LeaderBalancingRun;
   readonly #tally: LeaderTally;
   readonly #start: HostId;
   readonly #queue: OpenEnd[];
@@ -74,14 +78,14 @@ class ChainSearch {
   readonly #givers = new Set<HostId>();
   #lowestKeeperTotal = Number.POSITIVE_INFINITY;
 
-  constructor(round: LeaderRound, tally: LeaderTally, start: HostId) {
+  constructor(round: LeaderBalancingRun, tally: LeaderTally, start: HostId) {
     this.#round = round;
     this.#tally = tally;
     this.#start = start;
     this.#queue = [{ chain: [], hostId: start, tally, keepsBelow: tally.count(start) - tally.tolerance }];
   }
 
-  *find(lengthMax: number): Sliced<Chain | undefined> {
+  *find(lengthMax: number): SteppedComputation<Chain | undefined> {
     for (const end of this.#queue) {
       yield;
       const mayContinue = end.chain.length + 1 < lengthMax;

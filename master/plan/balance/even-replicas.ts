@@ -6,9 +6,9 @@
  * and machines. Trying all pairs would be too slow for hundreds of hosts. So each host is compared with the emptiest
  * hosts of three classes: the hosts with the same labels, the other hosts in its zone, and all remaining hosts.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { type HostRecord, retirementOf, type ShardRecord, targetOf } from "../../db/index.js";
+import { findRetiringSplit, type HostRecord, type ShardRecord, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { compareRanks, spreadCost } from "../placement/placement.js";
@@ -16,15 +16,15 @@ import { DISK } from "../placement/resources.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { ReplicaBalanceObstacle, Wait } from "../waits.js";
-import { extremesOf, groupNamer, replicaCounts } from "./balance-counts.js";
-import { factsIfMovable, type Moved, mayBalance, startMove } from "./moves.js";
+import { createBalanceGroupNamer, findCountImbalance, replicaCounts } from "./balance-counts.js";
+import { factsIfMovable, mayMoveForBalance, type ShardMoveHistory, startMove } from "./moves.js";
 
 /** The search for one move tries at most `TARGETS_MAX` hosts of each class, and `SHARDS_TRIED_MAX` shards per host. */
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
 /**
- * Once some move is possible, the search looks for a shard whose move also evens out its group (see `groupNamer`). It
- * tries this many groups, and this many shards of each.
+ * Once some move is possible, the search looks for a shard whose move also evens out its group (see
+ * `createBalanceGroupNamer`). It tries this many groups, and this many shards of each.
  */
 const GROUP_TRIES = 8;
 /**
@@ -39,26 +39,26 @@ interface Candidate {
   readonly oldMember: MemberFacts;
 }
 
-export class ReplicaRound {
+export class ReplicaBalancingRun {
   readonly #ctx: PlanContext;
   readonly #hosts: readonly HostRecord[];
-  readonly #recent: ReadonlyMap<ShardId, Moved>;
+  readonly #recent: ReadonlyMap<ShardId, ShardMoveHistory>;
   readonly #counts: Map<HostId, number>;
   readonly #tolerance: number;
   /** The shards that each host will have after the open moves, by group. Listed when first needed. */
   readonly #groups = new Map<HostId, Map<string, ShardId[]>>();
   #groupOf: ((shard: ShardRecord) => string) | undefined;
 
-  constructor(ctx: PlanContext, hosts: readonly HostRecord[], recent: ReadonlyMap<ShardId, Moved>) {
+  constructor(ctx: PlanContext, hosts: readonly HostRecord[], recent: ReadonlyMap<ShardId, ShardMoveHistory>) {
     this.#ctx = ctx;
     this.#hosts = hosts;
     this.#recent = recent;
     ({ counts: this.#counts, tolerance: this.#tolerance } = replicaCounts(ctx, hosts));
   }
 
-  *evenOut(): Sliced<PlannedAction[]> {
+  *evenOut(): SteppedComputation<PlannedAction[]> {
     const actions: PlannedAction[] = [];
-    if (extremesOf(this.#counts, this.#tolerance) === undefined) return actions;
+    if (findCountImbalance(this.#counts, this.#tolerance) === undefined) return actions;
     const labelsOf = sharedLabels(this.#hosts);
     const byCount = (a: HostRecord, b: HostRecord): number => this.#count(a) - this.#count(b);
     const sources = [...this.#hosts].sort(byCount);
@@ -87,7 +87,7 @@ export class ReplicaRound {
   }
 
   #explainAmong(hosts: readonly HostRecord[]): Wait[] {
-    const uneven = extremesOf(new Map(hosts.map((host) => [host.hostId, this.#count(host)])), this.#tolerance);
+    const uneven = findCountImbalance(new Map(hosts.map((host) => [host.hostId, this.#count(host)])), this.#tolerance);
     const [from, to] = [uneven?.most, uneven?.fewest].map((end) => hosts.find(({ hostId }) => hostId === end?.hostId));
     if (uneven === undefined || from === undefined || to === undefined) return [];
     const outcomes = this.#sampleOf(from).map((shardId) => this.#check(shardId, from, to));
@@ -112,7 +112,7 @@ export class ReplicaRound {
     });
   }
 
-  *#moveFrom(from: HostRecord, targets: readonly HostRecord[]): Sliced<PlannedAction | undefined> {
+  *#moveFrom(from: HostRecord, targets: readonly HostRecord[]): SteppedComputation<PlannedAction | undefined> {
     const ctx = this.#ctx;
     let sample: readonly ShardId[] | undefined;
     yield;
@@ -181,7 +181,7 @@ export class ReplicaRound {
   #check(shardId: ShardId, from: HostRecord, to: HostRecord): Candidate | ReplicaBalanceObstacle {
     const ctx = this.#ctx;
     const shard = ctx.view.db.shards.get(shardId);
-    if (shard === undefined || retirementOf(ctx.view.db, shardId) !== undefined) return "placement";
+    if (shard === undefined || findRetiringSplit(ctx.view.db, shardId) !== undefined) return "placement";
     if (!keepsSpread(ctx, shard, from.hostId, to.hostId)) return "placement";
     if (ctx.heldBack(shard) !== undefined) return "heldBack";
     const moved = this.#recent.get(shardId);
@@ -189,7 +189,7 @@ export class ReplicaRound {
     const facts = factsIfMovable(ctx, shard);
     if (facts === undefined) return "changing";
     const oldMember = facts.members.find(({ hostId, role }) => hostId === from.hostId && role !== "witness");
-    if (oldMember !== undefined && mayBalance(ctx, facts, oldMember, to)) return { facts, oldMember };
+    if (oldMember !== undefined && mayMoveForBalance(ctx, facts, oldMember, to)) return { facts, oldMember };
     return ctx.capacity.lackOf(to.hostId, shardId, "balance") === undefined ? "placement" : "capacity";
   }
 
@@ -207,11 +207,11 @@ export class ReplicaRound {
     const known = this.#groups.get(hostId);
     if (known !== undefined) return known;
     const { db, reports } = this.#ctx.view;
-    this.#groupOf ??= groupNamer(db);
+    this.#groupOf ??= createBalanceGroupNamer(db);
     const shardIds = new Set([...reports.replicasOn(hostId)].map(({ shardId }) => shardId));
     for (const operation of db.operations.values()) {
-      if (targetOf(operation, "join")?.hostId === hostId) shardIds.add(operation.shardId);
-      if (targetOf(operation, "remove")?.hostId === hostId) shardIds.delete(operation.shardId);
+      if (stepTargetOf(operation, "join")?.hostId === hostId) shardIds.add(operation.shardId);
+      if (stepTargetOf(operation, "remove")?.hostId === hostId) shardIds.delete(operation.shardId);
     }
     const groups = new Map<string, ShardId[]>();
     for (const shard of [...shardIds].flatMap((shardId) => db.shards.get(shardId) ?? [])) {

@@ -8,14 +8,14 @@
  *   and moving it back would not help.
  * - Evening out the numbers of leaders does not bring the load back (`CpuLoads.wouldUndoRelief`).
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import { isPreferredLeader } from "../eligibility.js";
-import { toleranceOf } from "./balance-counts.js";
-import { HOT_PERCENT, requestsOf } from "./cpu-loads.js";
-import type { LeaderRound } from "./leader-round.js";
-import type { LedShard } from "./leader-tally.js";
+import { balanceToleranceOf } from "./balance-counts.js";
+import { HOT_PERCENT, shardRequestRate } from "./cpu-loads.js";
+import type { LeaderBalancingRun } from "./leader-round.js";
+import type { ShardLeadership } from "./leader-tally.js";
 
 /**
  * A shard that moves the other way in exchange must have at most this fraction of the hot shard's requests. Requests
@@ -25,22 +25,22 @@ import type { LedShard } from "./leader-tally.js";
 const EXCHANGE_SHARE_MAX = 0.25;
 
 /** A hot shard that cannot be led on a less busy host, because it has no voter there. */
-export interface StuckShard {
+export interface BlockedHotShard {
   readonly shard: ShardRecord;
   /** The hosts that are less busy than the leader's host, the least busy first. */
   readonly coolerHosts: readonly HostId[];
 }
 
 /** Transfers the leaderships of hot shards. If none can be transferred, returns the hottest shard that is stuck. */
-export function* relieveHotHosts(round: LeaderRound): Sliced<StuckShard | undefined> {
+export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<BlockedHotShard | undefined> {
   const { ctx, cpu, total } = round;
   if (ctx.memory.isCooling(["hotLeaderMoved"], ctx.view.config.calmMs)) return undefined;
-  const hot: LedShard[] = [];
+  const hot: ShardLeadership[] = [];
   for (const hostId of total.counts.keys()) {
     yield;
     hot.push(...total.shardsOf(hostId).filter((led) => cpu.percentOf(led) >= HOT_PERCENT));
   }
-  let stuck: StuckShard | undefined;
+  let stuck: BlockedHotShard | undefined;
   for (const led of hot.sort((a, b) => cpu.percentOf(b) - cpu.percentOf(a))) {
     yield;
     const { shard, leader } = led;
@@ -63,11 +63,12 @@ export function* relieveHotHosts(round: LeaderRound): Sliced<StuckShard | undefi
  * uneven, a shard with few requests must move the other way. So a host that is busy with something other than its
  * shards does not lose all its leaders.
  */
-function transferHotShard(round: LeaderRound, led: LedShard, to: HostId): boolean {
+function transferHotShard(round: LeaderBalancingRun, led: ShardLeadership, to: HostId): boolean {
   const { ctx, total } = round;
   const from = led.leader.hostId;
-  const needsExchange = total.count(to) + 1 - (total.count(from) - 1) > toleranceOf(ctx, total.mean);
-  const isQuiet = (other: LedShard): boolean => requestsOf(other) <= EXCHANGE_SHARE_MAX * requestsOf(led);
+  const needsExchange = total.count(to) + 1 - (total.count(from) - 1) > balanceToleranceOf(ctx, total.mean);
+  const isQuiet = (other: ShardLeadership): boolean =>
+    shardRequestRate(other) <= EXCHANGE_SHARE_MAX * shardRequestRate(led);
   const quiet = needsExchange ? round.chooseShard(total, to, from, isQuiet) : undefined;
   if ((needsExchange && quiet === undefined) || !round.transfer(led, to, `it is hot, and ${from} is busier`))
     return false;

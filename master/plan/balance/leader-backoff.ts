@@ -12,7 +12,7 @@ import type { LeaderBackoff, LeaderBalanceMemory, LeaderTransfer } from "../memo
 
 const BACKOFF_FACTOR = 4;
 
-export function isInFlight(ctx: PlanContext, { shardId, replicaId, atMs }: LeaderTransfer): boolean {
+export function isLeaderTransferInFlight(ctx: PlanContext, { shardId, replicaId, atMs }: LeaderTransfer): boolean {
   return ctx.nowMs - atMs < ctx.view.config.retryMs && ctx.current.leaderOf(shardId)?.info.replicaId !== replicaId;
 }
 
@@ -27,7 +27,7 @@ function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderBackoff> {
 }
 
 /** Starts a backoff for each host of `eligible` to which a transfer has failed. No transfer may be in flight. */
-export function reviewTransfers(
+export function updateLeaderBackoffs(
   ctx: PlanContext,
   eligible: ReadonlySet<HostId>,
 ): Pick<LeaderBalanceMemory, "watched" | "backoffs"> {

@@ -3,31 +3,31 @@
  * and the transfers that the round has requested. All counts treat these transfers as done. A shard is transferred at
  * most once in a round.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import { retirementOf, type ShardRecord } from "../../db/index.js";
+import { findRetiringSplit, type ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { isPreferredLeader, leaderObstacle } from "../eligibility.js";
+import { findMemberLeaderConcern, isPreferredLeader } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { LeaderTransfer } from "../memory.js";
 import { isLeaderStalled } from "../repair/stalled.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
-import { groupNamer } from "./balance-counts.js";
+import { createBalanceGroupNamer } from "./balance-counts.js";
 import { CpuLoads } from "./cpu-loads.js";
-import { LeaderTally, type LedShard } from "./leader-tally.js";
+import { LeaderTally, type ShardLeadership } from "./leader-tally.js";
 
 /** Half of the default election timeout. An election needs at least two writes to the log, one after the other. */
 const SLOW_LOG_MS = 250;
 
-export class LeaderRound {
+export class LeaderBalancingRun {
   readonly ctx: PlanContext;
   readonly total = new LeaderTally("all shards");
   readonly groups = new Map<string, LeaderTally>();
   /** The shards whose leader is on a host that does not match the shard's `leader` placement rule. */
-  readonly misplaced: LedShard[] = [];
+  readonly misplaced: ShardLeadership[] = [];
   readonly cpu: CpuLoads;
   readonly actions: PlannedAction[] = [];
   readonly transfers: LeaderTransfer[] = [];
@@ -37,7 +37,7 @@ export class LeaderRound {
   searchSteps = 0;
   /** The hosts that may get leaders. */
   readonly receivers: ReadonlySet<HostId>;
-  readonly #facts = new Map<LedShard, ShardFacts>();
+  readonly #facts = new Map<ShardLeadership, ShardFacts>();
 
   constructor(ctx: PlanContext, receivers: ReadonlySet<HostId>) {
     this.ctx = ctx;
@@ -49,16 +49,16 @@ export class LeaderRound {
    * Counts the leaders of all shards. Leaders on hosts that are slow or taken out of use are left out, because
    * leader-transfers.ts moves them away.
    */
-  *countLeaders(): Sliced<void> {
+  *countLeaders(): SteppedComputation<void> {
     const { ctx } = this;
     const { db } = ctx.view;
     const isStaying = (hostId: HostId): boolean => !ctx.evacuationReason(hostId) && !ctx.slow.hosts.has(hostId);
     const staying = new Set(ctx.hosts.map(({ hostId }) => hostId).filter(isStaying));
-    const groupOf = groupNamer(db);
+    const groupOf = createBalanceGroupNamer(db);
     for (const shard of db.shards.values()) {
       yield;
       const leader = shard.tombstone ? undefined : ctx.current.leaderOf(shard.shardId);
-      if (leader !== undefined && staying.has(leader.hostId) && retirementOf(db, shard.shardId) === undefined)
+      if (leader !== undefined && staying.has(leader.hostId) && findRetiringSplit(db, shard.shardId) === undefined)
         this.#add(shard, leader, groupOf(shard));
     }
   }
@@ -73,7 +73,7 @@ export class LeaderRound {
     const targets = voters.filter(
       (hostId) => hostId !== leader.hostId && this.receivers.has(hostId) && (isMisplaced || isPreferred(hostId)),
     );
-    const led: LedShard = { shard, leader, group, targets, isTransferred: false };
+    const led: ShardLeadership = { shard, leader, group, targets, isTransferred: false };
     group.add(led);
     this.total.add(led);
     this.cpu.add(led);
@@ -83,18 +83,18 @@ export class LeaderRound {
   /**
    * True if the voter on `to` can become the leader now. Otherwise records the obstacle, so that the plan can show it.
    */
-  canTransfer(led: LedShard, to: HostId): boolean {
+  canTransfer(led: ShardLeadership, to: HostId): boolean {
     if (led.isTransferred) return false;
     const obstacle = this.#findObstacle(led, to);
     if (obstacle !== undefined) this.noteObstacle(led, obstacle);
     return obstacle === undefined;
   }
 
-  noteObstacle({ group }: LedShard, obstacle: LeaderBalanceObstacle): void {
+  noteObstacle({ group }: ShardLeadership, obstacle: LeaderBalanceObstacle): void {
     for (const tally of [group, this.total]) tally.obstacles.add(obstacle);
   }
 
-  #findObstacle(led: LedShard, to: HostId): LeaderBalanceObstacle | undefined {
+  #findObstacle(led: ShardLeadership, to: HostId): LeaderBalanceObstacle | undefined {
     const { ctx } = this;
     const { shard, leader } = led;
     if (ctx.holdOf(shard) !== undefined) return "held";
@@ -109,16 +109,23 @@ export class LeaderRound {
     if (facts.leader === undefined || isLeaderStalled(facts)) return "changing";
     if (hasOverloadedLogs(ctx, facts)) return "logOverloaded";
     const member = facts.voters.find(({ hostId }) => hostId === to);
-    return member === undefined || leaderObstacle(ctx, facts, member, "balance") !== undefined ? "notReady" : undefined;
+    return member === undefined || findMemberLeaderConcern(ctx, facts, member, "balance") !== undefined
+      ? "notReady"
+      : undefined;
   }
 
   /**
    * Chooses the shard whose leadership `from` passes to `to`. It prefers the shard that evens out its group the most,
    * and then the shard with the least load.
    */
-  chooseShard(tally: LeaderTally, from: HostId, to: HostId, accepts: (led: LedShard) => boolean): LedShard | undefined {
+  chooseShard(
+    tally: LeaderTally,
+    from: HostId,
+    to: HostId,
+    accepts: (led: ShardLeadership) => boolean,
+  ): ShardLeadership | undefined {
     const shards = tally.routesFrom(from).get(to);
-    let best: { readonly led: LedShard; readonly gain: number; readonly percent: number } | undefined;
+    let best: { readonly led: ShardLeadership; readonly gain: number; readonly percent: number } | undefined;
     for (const led of shards ?? []) {
       const [gain, percent] = [led.group.count(from) - led.group.count(to), this.cpu.percentOf(led)];
       if (best !== undefined && (gain - best.gain || best.percent - percent) <= 0) continue;
@@ -129,7 +136,7 @@ export class LeaderRound {
   }
 
   /** Requests a transfer that `canTransfer` has allowed. Returns false if a limit is reached. */
-  transfer(led: LedShard, to: HostId, why: string): boolean {
+  transfer(led: ShardLeadership, to: HostId, why: string): boolean {
     const { ctx } = this;
     const { shard, leader } = led;
     const [replicaId = 0] = [...(shard.confirmed?.voters ?? [])].find(([, hostId]) => hostId === to) ?? [];

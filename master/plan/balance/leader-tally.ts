@@ -1,11 +1,11 @@
-/** Counts the leaders of a set of shards by host: of all shards, or of one group (see `groupNamer`). */
+/** Counts the leaders of a set of shards by host: of all shards, or of one group (see `createBalanceGroupNamer`). */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
 import { TOLERATED_SHARE } from "./balance-counts.js";
 
-export interface LedShard {
+export interface ShardLeadership {
   readonly shard: ShardRecord;
   /** The leader at the beginning of the round. */
   readonly leader: LeaderClaim;
@@ -24,15 +24,15 @@ export class LeaderTally {
   readonly counts = new Map<HostId, number>();
   /** Why transfers of these shards had to be skipped. */
   readonly obstacles = new Set<LeaderBalanceObstacle>();
-  readonly #shardsByHost = new Map<HostId, LedShard[]>();
-  readonly #routes = new Map<HostId, Map<HostId, Set<LedShard>>>();
+  readonly #shardsByHost = new Map<HostId, ShardLeadership[]>();
+  readonly #routes = new Map<HostId, Map<HostId, Set<ShardLeadership>>>();
   #size = 0;
 
   constructor(name: string) {
     this.name = name;
   }
 
-  add(led: LedShard): void {
+  add(led: ShardLeadership): void {
     const { hostId } = led.leader;
     const shards = this.#shardsByHost.get(hostId) ?? [];
     this.#shardsByHost.set(hostId, shards);
@@ -41,7 +41,7 @@ export class LeaderTally {
     this.#size += 1;
   }
 
-  move({ leader }: LedShard, to: HostId): void {
+  move({ leader }: ShardLeadership, to: HostId): void {
     this.counts.set(leader.hostId, this.count(leader.hostId) - 1).set(to, this.count(to) + 1);
   }
 
@@ -50,19 +50,19 @@ export class LeaderTally {
   }
 
   /** The shards that the host led at the beginning of the round. */
-  shardsOf(hostId: HostId): readonly LedShard[] {
+  shardsOf(hostId: HostId): readonly ShardLeadership[] {
     return this.#shardsByHost.get(hostId) ?? [];
   }
 
   /**
    * Returns the shards that the host led at the beginning of the round, grouped by the hosts that could take them over.
    */
-  routesFrom(hostId: HostId): ReadonlyMap<HostId, Set<LedShard>> {
+  routesFrom(hostId: HostId): ReadonlyMap<HostId, Set<ShardLeadership>> {
     const known = this.#routes.get(hostId);
     if (known !== undefined) return known;
-    const routes = new Map<HostId, Set<LedShard>>();
+    const routes = new Map<HostId, Set<ShardLeadership>>();
     for (const led of this.shardsOf(hostId)) {
-      for (const to of led.targets) routes.set(to, (routes.get(to) ?? new Set<LedShard>()).add(led));
+      for (const to of led.targets) routes.set(to, (routes.get(to) ?? new Set<ShardLeadership>()).add(led));
     }
     this.#routes.set(hostId, routes);
     return routes;

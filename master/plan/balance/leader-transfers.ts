@@ -4,10 +4,15 @@
  * current state only.
  */
 
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { isPreferredLeader, LAST_CHOICE, leaderHandicap, leaderObstacle } from "../eligibility.js";
+import {
+  findMemberLeaderConcern,
+  isPreferredLeader,
+  LAST_CHOICE_PENALTY,
+  leaderCandidatePenalty,
+} from "../eligibility.js";
 import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { TransferPurpose } from "../memory.js";
@@ -20,7 +25,7 @@ import { isFaster } from "./slow-hosts.js";
 /** A step that wants the leadership to move first waits for at most this many times `retryMs`. */
 const TRANSFER_RETRIES = 4;
 
-export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
+export function planLeaderEvacuation(ctx: PlanContext, facts: ShardFacts): Housekeeping {
   const { leader } = facts;
   const why = leader === undefined ? undefined : ctx.evacuationReason(leader.hostId);
   if (why === undefined) return NO_HOUSEKEEPING;
@@ -28,7 +33,7 @@ export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
 }
 
 /** Transfers leaderships away from slow hosts, within the limits for transfers. */
-export function* leaveSlowHosts(ctx: PlanContext): Sliced<readonly PlannedAction[]> {
+export function* moveLeadersOffSlowHosts(ctx: PlanContext): SteppedComputation<readonly PlannedAction[]> {
   const actions: PlannedAction[] = [];
   for (const [hostId, why] of ctx.slow.hosts) {
     for (const { isLeader, shardId } of ctx.view.reports.replicasOn(hostId)) {
@@ -90,12 +95,14 @@ function chooseNextLeader(
   fits: (hostId: HostId) => boolean,
 ): MemberFacts | undefined {
   const { shardId, spec } = facts.shard;
-  const able = facts.voters.filter((m) => fits(m.hostId) && leaderObstacle(ctx, facts, m, "evacuate") === undefined);
+  const able = facts.voters.filter(
+    (m) => fits(m.hostId) && findMemberLeaderConcern(ctx, facts, m, "evacuate") === undefined,
+  );
   const rankOf = (m: MemberFacts): number[] => {
-    const handicap = leaderHandicap(ctx, facts, m, "evacuate");
+    const handicap = leaderCandidatePenalty(ctx, facts, m, "evacuate");
     // A voter that is only a last choice (eligibility.ts) would refuse the leadership or lose it again. So it is not
     // preferred even if it matches the shard's `leader` placement rule.
-    const followsRule = isPreferredLeader(ctx, spec, m.hostId) && handicap < LAST_CHOICE;
+    const followsRule = isPreferredLeader(ctx, spec, m.hostId) && handicap < LAST_CHOICE_PENALTY;
     return [Number(!followsRule), handicap, ctx.leaderCount(m.hostId)];
   };
   const chosen = able.find((m) => ctx.memory.member(shardId, m.replicaId).wasRunning("nextLeader"));

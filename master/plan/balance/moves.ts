@@ -3,24 +3,24 @@
  * move, and how a move is opened.
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { type HostRecord, type ShardRecord, type ShardSpec, targetOf } from "../../db/index.js";
-import { openMove } from "../admin/replica-move.js";
+import { type HostRecord, type ShardRecord, type ShardSpec, stepTargetOf } from "../../db/index.js";
+import { buildMoveCommand } from "../admin/replica-move.js";
 import type { PlanContext } from "../context.js";
-import { isInUse } from "../eligibility.js";
+import { isHostInService } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
-import { compareRanks, matesOf, spreadCost, whyNot } from "../placement/placement.js";
-import { fits } from "../placement/placement-rules.js";
-import { commit } from "../repair/host-requests.js";
-import { guardStep } from "../repair/quorum-guard.js";
-import { hostsHolding, type ShardFacts, shardFacts, stayingHosts } from "../shard-facts.js";
+import { compareRanks, countHostsOnSameMachine, spreadCost, whyHostCannotTakeReplica } from "../placement/placement.js";
+import { matchesHostFilters } from "../placement/placement-rules.js";
+import { buildCommitAction } from "../repair/host-requests.js";
+import { checkQuorumForStep } from "../repair/quorum-guard.js";
+import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 
 /** Returns the hosts that are healthy and in service, so that optional moves may give them replicas. */
-export function inUse(ctx: PlanContext): HostRecord[] {
-  return ctx.hosts.filter(({ hostId }) => isInUse(ctx, hostId));
+export function hostsInService(ctx: PlanContext): HostRecord[] {
+  return ctx.hosts.filter(({ hostId }) => isHostInService(ctx, hostId));
 }
 
-export interface Moved {
+export interface ShardMoveHistory {
   /**
    * The hosts that the shard was moved away from. Balancing does not move it back to them, so that an operator's move
    * is not undone.
@@ -31,7 +31,7 @@ export interface Moved {
 }
 
 /** Recent moves by shard. Taken from the history of operations, so that a new leading master knows them too. */
-export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
+export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHistory> {
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
   /**
@@ -40,7 +40,7 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, Moved> {
    */
   const emptied = new Set<HostId | undefined>();
   for (const operation of db.history.toReversed()) {
-    const from = targetOf(operation, "remove")?.hostId;
+    const from = stepTargetOf(operation, "remove")?.hostId;
     if (operation.kind === "replace") emptied.add(from);
     if (operation.kind !== "move") continue;
     const entry = moved.get(operation.shardId) ?? { from: new Set(), isCooling: false };
@@ -66,7 +66,7 @@ export function factsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts
   const whole =
     voters.length === shard.spec.voters &&
     members.every((m) => m.live && m.eviction === undefined && m.trouble === undefined);
-  return quiet && whole && guardStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
+  return quiet && whole && checkQuorumForStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
 }
 
 interface Move {
@@ -77,35 +77,43 @@ interface Move {
 
 /** Opens the move, and counts it for the later decisions of this pass. */
 export function startMove(ctx: PlanContext, facts: ShardFacts, { oldMember, host, why }: Move): PlannedAction {
-  const command = openMove(facts, { oldMember, host, why, atMs: ctx.view.wallClockMs });
+  const command = buildMoveCommand(facts, { oldMember, host, why, atMs: ctx.view.wallClockMs });
   ctx.noteNewMove(oldMember.hostId, host.hostId, command.shardId);
   ctx.noteSteps({ shardId: command.shardId, kind: command.operation, steps: command.steps });
-  return commit(command.shardId, command, command.reason);
+  return buildCommitAction(command.shardId, command, command.reason);
 }
 
 /**
  * True if the member may move to the host: the host stays below the "balance" capacity threshold (resources.ts), and
  * the shard's spread gets no worse.
  */
-export function mayGo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
+export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
   const { spec, shardId } = facts.shard;
-  const about = { spec, role: oldMember.role, staying: stayingHosts(facts, oldMember) };
-  const taken = hostsHolding(ctx, facts);
+  const about = { spec, role: oldMember.role, staying: remainingVoterHosts(facts, oldMember) };
+  const taken = hostsWithReplicaOf(ctx, facts);
   if (oldMember.role === "nonVoting" && !fillsSameSlots(ctx, spec, oldMember.hostId, to)) return false;
-  if (whyNot(ctx, to, { ...about, shardId, taken, avoid: "", limited: true, mark: "balance" }) !== undefined)
+  if (
+    whyHostCannotTakeReplica(ctx, to, { ...about, shardId, taken, avoid: "", limited: true, mark: "balance" }) !==
+    undefined
+  )
     return false;
   return compareRanks(spreadCost(ctx, about, to.hostId), spreadCost(ctx, about, oldMember.hostId)) <= 0;
 }
 
 /**
- * Like `mayGo`, but also refuses a move that puts the member on a machine with more of the shard's members, including
- * non-voting ones. Evening out the load does not justify that, whereas a nearly full host does.
+ * Like `mayMoveMemberTo`, but also refuses a move that puts the member on a machine with more of the shard's members,
+ * including non-voting ones. Evening out the load does not justify that, whereas a nearly full host does.
  */
-export function mayBalance(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, to: HostRecord): boolean {
+export function mayMoveForBalance(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  oldMember: MemberFacts,
+  to: HostRecord,
+): boolean {
   const from = ctx.view.db.hosts.get(oldMember.hostId);
-  if (from === undefined || !mayGo(ctx, facts, oldMember, to)) return false;
+  if (from === undefined || !mayMoveMemberTo(ctx, facts, oldMember, to)) return false;
   const others = facts.members.filter((m) => m !== oldMember).map((m) => m.hostId);
-  return matesOf(ctx, to, others) <= matesOf(ctx, from, others);
+  return countHostsOnSameMachine(ctx, to, others) <= countHostsOnSameMachine(ctx, from, others);
 }
 
 /**
@@ -116,5 +124,5 @@ function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: H
   const { groups, cover } = ctx.rules(spec);
   const from = ctx.view.db.hosts.get(hostId);
   if (from === undefined || cover.length > 0) return false;
-  return groups.every(({ filters }) => !fits(from, filters) || fits(to, filters));
+  return groups.every(({ filters }) => !matchesHostFilters(from, filters) || matchesHostFilters(to, filters));
 }

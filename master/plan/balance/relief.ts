@@ -7,21 +7,28 @@
  * never to a worse spread. It moves a shard only if all of its members are live, because its quorum would otherwise
  * depend on the new member.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { type HostRecord, placesOf, targetOf } from "../../db/index.js";
+import { currentAndPlannedHostsOf, type HostRecord, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { RESOURCES, type Resource } from "../placement/resources.js";
 import type { PlannedAction } from "../types.js";
 import type { ReliefObstacle } from "../waits.js";
-import { factsIfMovable, inUse, type Moved, mayGo, recentMoves, startMove } from "./moves.js";
+import {
+  factsIfMovable,
+  hostsInService,
+  mayMoveMemberTo,
+  recentMoves,
+  type ShardMoveHistory,
+  startMove,
+} from "./moves.js";
 
 /** Only this many hosts are tried as targets, starting with those that have the most free space. */
 const TARGETS_MAX = 64;
 /** Number of different obstacles that are kept for a host. */
 const OBSTACLES_MAX = 3;
 
-export interface Relief {
+export interface FullHostReliefPlan {
   readonly actions: PlannedAction[];
   /** For each nearly full host that no replica is leaving, the reasons. */
   readonly unrelieved: Map<HostId, readonly ReliefObstacle[]>;
@@ -31,8 +38,11 @@ export interface Relief {
  * Plans the moves away from nearly full hosts. `areRepairsQueued` is true if repairs are waiting only for a limit on
  * concurrent transfers. Those repairs have priority.
  */
-export function* relieve(ctx: PlanContext, areRepairsQueued: boolean): Sliced<Relief> {
-  const relief: Relief = { actions: [], unrelieved: new Map() };
+export function* moveReplicasOffFullHosts(
+  ctx: PlanContext,
+  areRepairsQueued: boolean,
+): SteppedComputation<FullHostReliefPlan> {
+  const relief: FullHostReliefPlan = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
     for (const resource of RESOURCES) {
       if (!ctx.capacity.isAbove(hostId, resource, "relief")) continue;
@@ -70,9 +80,9 @@ function* unload(
   from: HostId,
   resource: Resource,
   actions: PlannedAction[],
-): Sliced<ReliefObstacle[]> {
+): SteppedComputation<ReliefObstacle[]> {
   const { capacity } = ctx;
-  const targets = inUse(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
+  const targets = hostsInService(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
   if (targets.length === 0) return [{ kind: "noPlace" }];
   targets.sort((a, b) => capacity.freeBytes(b.hostId, resource) - capacity.freeBytes(a.hostId, resource) || 0);
   const unloading = { ctx, from, resource, targets: targets.slice(0, TARGETS_MAX), recent: recentMoves(ctx) };
@@ -107,8 +117,8 @@ function leaves({ view: { db } }: PlanContext, hostId: HostId, shardId: ShardId)
   const shard = db.shards.get(shardId);
   if (shard === undefined) return false;
   const operation = db.operations.get(shard.operationId);
-  const isRemoved = operation !== undefined && targetOf(operation, "remove")?.hostId === hostId;
-  return isRemoved || shard.tombstone || !placesOf(shard, operation).has(hostId);
+  const isRemoved = operation !== undefined && stepTargetOf(operation, "remove")?.hostId === hostId;
+  return isRemoved || shard.tombstone || !currentAndPlannedHostsOf(shard, operation).has(hostId);
 }
 
 interface Unloading {
@@ -116,7 +126,7 @@ interface Unloading {
   readonly from: HostId;
   readonly resource: Resource;
   readonly targets: readonly HostRecord[];
-  readonly recent: ReadonlyMap<ShardId, Moved>;
+  readonly recent: ReadonlyMap<ShardId, ShardMoveHistory>;
 }
 
 /** Starts the move of the shard's replica to one of the targets, or returns the obstacle. */
@@ -134,7 +144,7 @@ function moveAway(
   if (facts === undefined || oldMember === undefined) return { obstacle: { kind: "notSettled" } };
   const free = targets.filter(({ hostId }) => ctx.mayMove(from, hostId));
   if (free.length === 0) return { obstacle: { kind: "moveLimit" } };
-  const host = free.find((to) => mayGo(ctx, facts, oldMember, to));
+  const host = free.find((to) => mayMoveMemberTo(ctx, facts, oldMember, to));
   if (host === undefined) return { obstacle: { kind: "noPlace" } };
   return startMove(ctx, facts, { oldMember, host, why: `its ${resource.name} is nearly full` });
 }

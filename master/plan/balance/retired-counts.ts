@@ -3,7 +3,7 @@
  * balancing neither counts nor moves them.
  */
 import type { HostId } from "../../../shared/types/ids.js";
-import { type MasterView, membersOfShard, retirementOf } from "../../db/index.js";
+import { findRetiringSplit, type MasterView, membersOfShard } from "../../db/index.js";
 import type { CurrentReports } from "../../detect/index.js";
 
 export interface RetiredCounts {
@@ -15,7 +15,7 @@ export function retiredCounts(db: MasterView, current: CurrentReports): RetiredC
   const [replicas, leaders] = [new Map<HostId, number>(), new Map<HostId, number>()];
   for (const { shardId } of db.splits.values()) {
     const shard = db.shards.get(shardId);
-    if (shard === undefined || shard.tombstone || retirementOf(db, shardId) === undefined) continue;
+    if (shard === undefined || shard.tombstone || findRetiringSplit(db, shardId) === undefined) continue;
     for (const [, hostId] of membersOfShard(shard)) replicas.set(hostId, (replicas.get(hostId) ?? 0) + 1);
     const leader = current.leaderOf(shardId)?.hostId;
     if (leader !== undefined) leaders.set(leader, (leaders.get(leader) ?? 0) + 1);

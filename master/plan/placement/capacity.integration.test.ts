@@ -1,7 +1,7 @@
 /** The rule for room, with disks and with heaps: what is copied, what is relieved, and what `status` says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atOnce } from "../../../shared/scheduling/sliced.js";
+import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { join, many, moves } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
@@ -55,7 +55,7 @@ class Sized {
   }
 
   get notes(): string {
-    return atOnce(capacityNotes(this.leading.view, this.leading.plan))[this.#name].lines.join("\n");
+    return runAllSteps(capacityNotes(this.leading.view, this.leading.plan))[this.#name].lines.join("\n");
   }
 }
 
@@ -113,7 +113,7 @@ test("the sizes of shards still count in forecasts while the shards have no lead
   };
   assert.match(leaderless(0.88).notes, /if the machine of host h\d is lost, the others have no free space/);
   const { world } = leaderless(0.5);
-  const { arrivals } = atOnce(forecastDrain(world.view(), world.nowMs, ["h1"]));
+  const { arrivals } = runAllSteps(forecastDrain(world.view(), world.nowMs, ["h1"]));
   const bytes = [...arrivals.values()].map(({ bytes }) => bytes);
   assert.deepEqual(bytes, [500 * MB, 500 * MB, 500 * MB]);
 });
@@ -226,7 +226,7 @@ test("an operator's move and drain are accepted with a warning where the masters
   const { command, lines } = requestMove(view, { shardId: 1, from: "h1", to: "h4", why: "" });
   assert.ok(command !== undefined);
   assert.match(lines.join(), /warning: the disk of h4 may be too small for shard 1/);
-  const { blocked, delayed, short } = atOnce(forecastDrain(view, view.detector.effectiveMs, ["h1"]));
+  const { blocked, delayed, short } = runAllSteps(forecastDrain(view, view.detector.effectiveMs, ["h1"]));
   assert.deepEqual([blocked, short.size], [[], 0]);
   assert.match(delayed[0]?.text ?? "", /without enough disk space/);
 });

@@ -9,11 +9,11 @@
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ReportView } from "../../detect/index.js";
 import {
+  type CapacityThreshold,
   DISK,
-  type Gauge,
-  type Mark,
-  type Need,
+  type HostResourceUsage,
   RESOURCES,
+  type ReplicaResourceNeed,
   type Resource,
   type ResourceName,
   UNKNOWN_NEED,
@@ -22,7 +22,7 @@ import {
 /** A disk with less free space gets new replicas only as a last resort. */
 const LOW_BYTES = 256 * 1024 * 1024;
 
-export interface Lack {
+export interface ResourceShortage {
   readonly resource: Resource;
   /** The replica would fit without the transfers that are in flight, so the answer may change when they end. */
   readonly isTemporary: boolean;
@@ -31,7 +31,7 @@ export interface Lack {
 /** The use of one resource on one host, including what this pass has reserved. */
 interface Account {
   readonly resource: Resource;
-  readonly gauge: Gauge;
+  readonly gauge: HostResourceUsage;
   /** The total needs of the transfers that are planned or in flight: after they have finished, and at their peak. */
   restBytes: number;
   peakBytes: number;
@@ -53,8 +53,8 @@ export class HostCapacity {
    * Returns the resource whose use would exceed the threshold `mark` if this host took a replica of the shard. Returns
    * undefined if the replica fits.
    */
-  lackOf(hostId: HostId, shardId: ShardId, mark: Mark): Lack | undefined {
-    let lack: Lack | undefined;
+  lackOf(hostId: HostId, shardId: ShardId, mark: CapacityThreshold): ResourceShortage | undefined {
+    let lack: ResourceShortage | undefined;
     for (const account of this.#accountsOf(hostId)) {
       const { resource } = account;
       const need = this.#needOf(resource, hostId, shardId);
@@ -117,7 +117,7 @@ export class HostCapacity {
    * True if the host's use of the resource would still exceed the threshold `mark` after freeing `freedBytes`. A host
    * that refuses writes counts as above every threshold until it frees something.
    */
-  isAbove(hostId: HostId, resource: Resource, mark: Mark, freedBytes = 0): boolean {
+  isAbove(hostId: HostId, resource: Resource, mark: CapacityThreshold, freedBytes = 0): boolean {
     const gauge = this.#accountOf(hostId, resource)?.gauge;
     if (gauge === undefined) return false;
     return (
@@ -131,7 +131,7 @@ export class HostCapacity {
     return overheadBytes + (this.#needOf(resource, hostId, shardId)?.restBytes ?? 0);
   }
 
-  #needOf(resource: Resource, to: HostId, shardId: ShardId): Need | undefined {
+  #needOf(resource: Resource, to: HostId, shardId: ShardId): ReplicaResourceNeed | undefined {
     const reports = this.#reports;
     if (this.#leader?.shardId !== shardId) this.#leader = { shardId, claim: reports.lastLeaderOf(shardId) };
     const { claim } = this.#leader;
@@ -161,8 +161,13 @@ export function tooSmallText(name: ResourceName, hostId: HostId, shardId: ShardI
   return `the ${name} of ${hostId} may be too small for shard ${shardId}`;
 }
 
-function fits({ resource, gauge, assumedBytes }: Account, mark: Mark, need: Need, others: Need): boolean {
-  const isWithin = (at: Mark, bytes: number): boolean =>
+function fits(
+  { resource, gauge, assumedBytes }: Account,
+  mark: CapacityThreshold,
+  need: ReplicaResourceNeed,
+  others: ReplicaResourceNeed,
+): boolean {
+  const isWithin = (at: CapacityThreshold, bytes: number): boolean =>
     gauge.usedBytes + assumedBytes + bytes <= resource.bytesAt(at, gauge, assumedBytes + bytes);
   if (!isWithin(mark, others.restBytes + need.restBytes)) return false;
   return mark === "order" || (!gauge.isFull && isWithin("repair", others.peakBytes + need.peakBytes));

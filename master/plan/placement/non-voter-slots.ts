@@ -10,7 +10,7 @@ import type { Membership } from "../../../shared/types/membership.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
-import { filterText, fits, type HostFilter } from "./placement-rules.js";
+import { filterText, type HostFilter, matchesHostFilters } from "./placement-rules.js";
 
 export interface NonVoterSlot {
   /** The name under which the slot appears in messages, such as `group read`. */
@@ -48,7 +48,7 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
   if (cover.length > 0) {
     const voting = new Set([...m.voters.values(), ...m.witnesses.values()]);
     for (const host of ctx.view.db.hosts.values()) {
-      const rule = cover.find((filters) => fits(host, filters));
+      const rule = cover.find((filters) => matchesHostFilters(host, filters));
       if (rule === undefined || voting.has(host.hostId) || !isCoverable(ctx, host, spec.app)) continue;
       add(1, { name: `cover ${filterText(rule)}`, filters: rule, hostId: host.hostId });
     }
@@ -73,7 +73,7 @@ function suits(ctx: PlanContext, slot: NonVoterSlot, hostId: HostId): boolean {
   if (slot.hostId !== undefined) return slot.hostId === hostId;
   const host = ctx.view.db.hosts.get(hostId);
   // A host that is not registered matches only a slot without filters.
-  return host === undefined ? slot.filters.length === 0 : fits(host, slot.filters);
+  return host === undefined ? slot.filters.length === 0 : matchesHostFilters(host, slot.filters);
 }
 
 type Member = readonly [ReplicaId, HostId];

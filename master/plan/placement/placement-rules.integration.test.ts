@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONFIG, WorldHost } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { explainShard, placeChange } from "../index.js";
+import { explainShard, forecastSpecChange } from "../index.js";
 import { waitsText } from "../wait-text.js";
 import { parseRules, rulesProblem } from "./placement-rules.js";
 
@@ -250,7 +250,7 @@ test("the preview of a changed rule shows the voters that move; a rule without m
   const changed = (...placement: string[]) => {
     const shard = world.state.shards.get(1);
     assert.ok(shard !== undefined);
-    return placeChange(world.view(), shard, { ...shard.spec, placement });
+    return forecastSpecChange(world.view(), shard, { ...shard.spec, placement });
   };
   assert.deepEqual(changed("member=3"), { lines: ["no member is added or removed"], against: "" });
   const nowhere = changed("member=3;gpu");
@@ -290,7 +290,7 @@ test("the preview of a group of non-voting members names a host that fits its ru
   const preview = (zone: string): string => {
     const spec = { ...shard.spec, placement: [`replica:read=1;zone=${zone}`] };
     assert.equal(rulesProblem(spec), undefined, "the group needs no number of non-voters");
-    return placeChange(world.view(), shard, spec).lines.join("; ");
+    return forecastSpecChange(world.view(), shard, spec).lines.join("; ");
   };
   assert.match(preview("b"), /^1 of 1 member of role nonVoting leaves; .* for example on h4$/);
   assert.match(preview("c"), /for example on h5$/);

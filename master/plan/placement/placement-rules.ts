@@ -16,7 +16,7 @@
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
 
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { HostRecord, ShardSpec } from "../../db/index.js";
 
 export interface HostFilter {
@@ -115,7 +115,7 @@ function parseBalance(rest: string, into: Building): string | undefined {
 }
 
 /** True if the operator's planner module places the shard. */
-export function hasPlanner({ placement }: Pick<ShardSpec, "placement">): boolean {
+export function usesPlannerModule({ placement }: Pick<ShardSpec, "placement">): boolean {
   return placement.includes("balance=planner") || placement.includes("placement:balance=planner");
 }
 
@@ -162,7 +162,7 @@ function parseFilters(words: readonly string[]): HostFilter[] | string {
 }
 
 /** True if the host matches all filters. `region` works like a label, unless the host has a label of that name. */
-export function fits(host: HostRecord, filters: readonly HostFilter[]): boolean {
+export function matchesHostFilters(host: HostRecord, filters: readonly HostFilter[]): boolean {
   return filters.every(({ key, value }) => {
     const has = labelOf(host, key);
     return has !== undefined && (value === undefined || has === value);
@@ -186,11 +186,11 @@ export function rulesProblem(spec: Pick<ShardSpec, "voters" | "nonVotings" | "pl
   if (problems.length > 0) return problems[0];
   const { members, groups } = rules;
   if (members !== undefined && members !== spec.voters) {
-    return `a rule requires ${counted(members, "member")}, the shard has ${counted(spec.voters, "voter")}`;
+    return `a rule requires ${pluralize(members, "member")}, the shard has ${pluralize(spec.voters, "voter")}`;
   }
   const grouped = groups.reduce((sum, group) => sum + group.count, 0);
   if (groups.length > 0 && spec.nonVotings !== 0 && spec.nonVotings !== grouped) {
-    return `the groups have ${counted(grouped, "member")}, expected ${spec.nonVotings} as non-voting members are wanted`;
+    return `the groups have ${pluralize(grouped, "member")}, expected ${spec.nonVotings} as non-voting members are wanted`;
   }
   return undefined;
 }

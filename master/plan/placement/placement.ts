@@ -7,14 +7,20 @@
 
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
-import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSpec } from "../../db/index.js";
+import {
+  currentAndPlannedHostsOf,
+  type HostRecord,
+  NEW_REPLICA,
+  type ReplicaLocation,
+  type ShardSpec,
+} from "../../db/index.js";
 import { HOST_STATES, type HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import type { HostObstacle, HostShortage, Wait } from "../waits.js";
 import type { NonVoterSlot } from "./non-voter-slots.js";
-import { filterText, fits, labelOf } from "./placement-rules.js";
-import type { Mark, ResourceName } from "./resources.js";
+import { filterText, labelOf, matchesHostFilters } from "./placement-rules.js";
+import type { CapacityThreshold, ResourceName } from "./resources.js";
 
 export interface PlacementRequest {
   readonly shardId: ShardId;
@@ -40,10 +46,10 @@ export interface PlacementRequest {
   /** True if the shard lacks a healthy member. A host that has only just stopped failing is then accepted too. */
   readonly isUrgent?: boolean;
   /** The capacity threshold up to which the replica may fill its host. Default: "repair". */
-  readonly mark?: Mark | "none";
+  readonly mark?: CapacityThreshold | "none";
 }
 
-export interface Unplaced {
+export interface PlacementFailure {
   readonly waits: readonly Wait[];
   /** True if the obstacle is temporary, so that the same hosts may accept the replica later. */
   readonly temporary: boolean;
@@ -53,7 +59,7 @@ export interface Unplaced {
   readonly lacks?: readonly ResourceName[];
 }
 
-export type Placement = { readonly place: ReplicaPlace } | Unplaced;
+export type Placement = { readonly place: ReplicaLocation } | PlacementFailure;
 
 /** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
 const MANY_HOSTS = 256;
@@ -71,7 +77,7 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   const soon: HostRecord[] = [];
   const busyHosts: HostId[] = [];
   for (const host of ctx.hosts) {
-    const obstacle = whyNot(ctx, host, request);
+    const obstacle = whyHostCannotTakeReplica(ctx, host, request);
     if (obstacle === undefined) {
       candidates.push(host);
       continue;
@@ -104,7 +110,10 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
  * a drain always waits, and a repair waits as long as the busy host keeps finishing transfers.
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
-  const costOf = (host: HostRecord) => [matesOf(ctx, host, request.staying), ...spreadCost(ctx, request, host.hostId)];
+  const costOf = (host: HostRecord) => [
+    countHostsOnSameMachine(ctx, host, request.staying),
+    ...spreadCost(ctx, request, host.hostId),
+  ];
   if (aversionTo(ctx, request, busy) > 0 || compareRanks(costOf(busy), costOf(free)) >= 0) return false;
   return request.waitsForBetterSpread === true || !ctx.areSnapshotTransfersStalled(busy.hostId);
 }
@@ -126,7 +135,7 @@ function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | u
   const some: HostRecord[] = [];
   for (let i = 0; i < ASKED_FIRST; i++) {
     const host = ctx.hosts[ctx.pick(request.shardId, ctx.hosts.length, request.taken.size * ASKED_FIRST + i)];
-    if (host !== undefined && whyNot(ctx, host, request) === undefined) some.push(host);
+    if (host !== undefined && whyHostCannotTakeReplica(ctx, host, request) === undefined) some.push(host);
   }
   const best = choose(ctx, request, some);
   return best?.isIdeal === true ? best.host : undefined;
@@ -151,7 +160,11 @@ function isPassing(obstacle: HostObstacle): boolean {
 }
 
 /** Why a host cannot take a replica of this shard; undefined = it can. */
-export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementRequest): HostObstacle | undefined {
+export function whyHostCannotTakeReplica(
+  ctx: PlanContext,
+  host: HostRecord,
+  request: PlacementRequest,
+): HostObstacle | undefined {
   if (host.removed) return { kind: "state", name: "Removed" };
   const isTaken = request.taken.has(host.hostId);
   if (isTaken && !isClearing(ctx, host.hostId, request)) return { kind: "taken" };
@@ -170,14 +183,14 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
     return { kind: "noApp", name: request.spec.app };
   if (request.spec.region !== "" && host.region !== request.spec.region)
     return { kind: "otherRegion", name: request.spec.region };
-  const unfit = whyUnfit(ctx, host, request);
+  const unfit = findBrokenPlacementRule(ctx, host, request);
   if (unfit !== undefined) return unfit;
   const { role, shardId, mark = "repair" } = request;
   const lack = role === "witness" || mark === "none" ? undefined : ctx.capacity.lackOf(host.hostId, shardId, mark);
   if (lack !== undefined) return lack.isTemporary ? { kind: "filling" } : { kind: "noRoom", name: lack.resource.name };
   // The temporary obstacles are checked last, because a permanent obstacle is the more useful explanation.
   if (isTaken) return { kind: "clearing" };
-  return request.limited && isBusy(ctx, host.hostId, request) ? { kind: "busy" } : undefined;
+  return request.limited && isAtIncomingRepairLimit(ctx, host.hostId, request) ? { kind: "busy" } : undefined;
 }
 
 function isSteadyNow(ctx: PlanContext, hostId: HostId): boolean {
@@ -205,7 +218,7 @@ function isExpectedBack(
  * bandwidth, so running more of them concurrently would not finish them sooner. They would all finish together, and
  * restoring their snapshots would stall the host's clients.
  */
-export function isBusy(
+export function isAtIncomingRepairLimit(
   ctx: PlanContext,
   hostId: HostId,
   { shardId, role }: Pick<PlacementRequest, "shardId" | "role">,
@@ -219,20 +232,21 @@ export function isBusy(
 function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: PlacementRequest): boolean {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard === undefined || staying.includes(hostId) || !ctx.current.has(hostId)) return false;
-  return !placesOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
+  return !currentAndPlannedHostsOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
 }
 
 /** Returns the mandatory placement rule that the replica would break on this host, or undefined if it breaks none. */
-export function whyUnfit(
+export function findBrokenPlacementRule(
   ctx: PlanContext,
   host: HostRecord,
   { spec, role, slot, staying }: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
 ): HostObstacle | undefined {
   if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return { kind: "notCovered" };
-  if (slot !== undefined && !fits(host, slot.filters)) return { kind: "filters", name: filterText(slot.filters) };
+  if (slot !== undefined && !matchesHostFilters(host, slot.filters))
+    return { kind: "filters", name: filterText(slot.filters) };
   if (role !== "voter" || spec.placement.length === 0) return undefined;
   const { voters, vary } = ctx.rules(spec);
-  if (!fits(host, voters)) return { kind: "filters", name: filterText(voters) };
+  if (!matchesHostFilters(host, voters)) return { kind: "filters", name: filterText(voters) };
   for (const { key, strict } of vary) {
     if (!strict) continue;
     const value = labelOf(host, key);
@@ -265,11 +279,11 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
     const rank = [
       Number(!ctx.current.has(host.hostId)),
       aversionTo(ctx, request, host),
-      matesOf(ctx, host, request.staying),
+      countHostsOnSameMachine(ctx, host, request.staying),
       ...spreadCost(ctx, request, host.hostId),
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
-      matesOf(ctx, host, request.taken),
+      countHostsOnSameMachine(ctx, host, request.taken),
       Number(ctx.capacity.isLow(host.hostId, request.shardId)),
       Number(ctx.capacity.lackOf(host.hostId, request.shardId, "balance") !== undefined),
       ctx.replicaCount(host.hostId),
@@ -306,15 +320,15 @@ export function spreadCost(
   const host = ctx.view.db.hosts.get(hostId);
   const ruled = role === "voter" && spec.placement.length > 0 ? ctx.rules(spec) : undefined;
   if (ruled !== undefined && host !== undefined) {
-    costs.push(fits(host, ruled.voters) ? 0 : 1);
+    costs.push(matchesHostFilters(host, ruled.voters) ? 0 : 1);
     for (const { key } of ruled.vary) costs.push(alike(ctx, key, labelOf(host, key), staying));
   }
-  costs.push(crowdingOf(ctx, hostId, staying));
+  costs.push(sharedDomainScore(ctx, hostId, staying));
   return costs;
 }
 
 /** Counts how many of `hostIds` run on the same machine as the given host. */
-export function matesOf(ctx: PlanContext, { labels }: HostRecord, hostIds: Iterable<HostId>): number {
+export function countHostsOnSameMachine(ctx: PlanContext, { labels }: HostRecord, hostIds: Iterable<HostId>): number {
   const machine = labels["machine"];
   let count = 0;
   if (machine === undefined || machine === "") return count;
@@ -329,15 +343,15 @@ const ZONE_WEIGHT = 100;
  * Scores how many failure domains the host shares with the other hosts. A shared machine weighs the most, then a zone,
  * then a region.
  */
-export function crowdingOf(ctx: PlanContext, hostId: HostId, others: readonly HostId[]): number {
+export function sharedDomainScore(ctx: PlanContext, hostId: HostId, others: readonly HostId[]): number {
   const host = ctx.view.db.hosts.get(hostId);
   if (host === undefined) return Number.MAX_SAFE_INTEGER;
   let score = 0;
-  for (const id of others) score += crowdingBetween(host, ctx.view.db.hosts.get(id));
+  for (const id of others) score += sharedDomainScoreBetween(host, ctx.view.db.hosts.get(id));
   return score;
 }
 
-export function crowdingBetween(host: HostRecord, other: HostRecord | undefined): number {
+export function sharedDomainScoreBetween(host: HostRecord, other: HostRecord | undefined): number {
   if (other === undefined) return 0;
   let score = 0;
   if (shares(host.labels["machine"], other.labels["machine"])) score += MACHINE_WEIGHT;
@@ -360,8 +374,8 @@ export function placeShard(
   ctx: PlanContext,
   spec: ShardSpec,
   acceptsAbsent = true,
-): { readonly places: readonly ReplicaPlace[] } | HostShortage {
-  const places: ReplicaPlace[] = [];
+): { readonly places: readonly ReplicaLocation[] } | HostShortage {
+  const places: ReplicaLocation[] = [];
   for (let i = 0; i < spec.voters; i++) {
     const staying = places.map((p) => p.hostId);
     const shardId = ctx.view.db.nextShardId;

@@ -1,7 +1,7 @@
 /** A host gives up a copy that its masters took to fit, before the copy fills its disk. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keptFreeBytes } from "../../../shared/types/disk-state.js";
+import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
 import { drawOptions } from "../../../test/sim/system/options.js";
 import { SystemRun } from "../../../test/sim/system/seeded-run.js";
 import { showDisk } from "../../../test/sim/system/sizes.js";
@@ -23,7 +23,7 @@ test("a transfer that does not fit is given up, and is repeated when there is sp
   await world.run(500);
   for (const number of voters()) cluster.host(number).requestSnapshot(1, { compactionOverhead: 0 });
   const setRoom = (bytes: number): void =>
-    showDisk(cluster.host(spare.number), { sizeBytes: 1e10, freeBytes: keptFreeBytes(1e10) + bytes });
+    showDisk(cluster.host(spare.number), { sizeBytes: 1e10, freeBytes: reservedFreeBytes(1e10) + bytes });
   setRoom(0.15 * MB);
   await world.run(500);
 

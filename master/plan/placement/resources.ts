@@ -1,12 +1,13 @@
 /**
  * Defines the resources of a host: its disks and its heap. Each resource says how much of it a host uses, where its
- * thresholds (`Mark`) are, and how much a replica needs. capacity.ts does the arithmetic for all resources.
+ * thresholds (`CapacityThreshold`) are, and how much a replica needs. capacity.ts does the arithmetic for all
+ * resources.
  *
  * Invariant: `balance` < `relief` < `repair`. So balancing never fills a host so far that replicas must be moved off
  * it, and a replica that was moved off a nearly full host does not move back.
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
-import { keptFreeBytes } from "../../../shared/types/disk-state.js";
+import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
 import { HEAP_SHARES, heapText } from "../../../shared/types/heap.js";
 import { storageOf } from "../../../shared/types/storage.js";
 
@@ -17,10 +18,10 @@ import { storageOf } from "../../../shared/types/storage.js";
  * - repair: the limit for repairs and drains, and for the peak of every automatic transfer.
  * - order: above it, an admin request is refused. Between `repair` and this mark it gets a warning.
  */
-export type Mark = "balance" | "relief" | "repair" | "order";
+export type CapacityThreshold = "balance" | "relief" | "repair" | "order";
 export type ResourceName = "disk" | "heap";
 
-export interface Gauge {
+export interface HostResourceUsage {
   /** Includes what other programs, or the application, use. */
   readonly usedBytes: number;
   readonly limitBytes: number;
@@ -35,7 +36,7 @@ export interface Gauge {
 }
 
 /** How much of a resource a replica uses after its transfer, and at the peak during the transfer. */
-export interface Need {
+export interface ReplicaResourceNeed {
   readonly restBytes: number;
   readonly peakBytes: number;
 }
@@ -43,25 +44,25 @@ export interface Need {
 export interface Resource {
   readonly name: ResourceName;
   /** Undefined if the host does not report the resource. */
-  gaugeOf(load: HostLoad): Gauge | undefined;
+  gaugeOf(load: HostLoad): HostResourceUsage | undefined;
   /** The threshold in bytes, for a host whose shards grow by `addedBytes`. */
-  bytesAt(mark: Mark, gauge: Gauge, addedBytes: number): number;
+  bytesAt(mark: CapacityThreshold, gauge: HostResourceUsage, addedBytes: number): number;
   /**
    * Estimates how much a new replica of the shard needs, from the leader's report and the versions of the sending and
    * the receiving host. Undefined if the shard does not use the resource.
    */
-  needOf(leader: ClusterInfo, fromVersion: string, toVersion: string): Need | undefined;
+  needOf(leader: ClusterInfo, fromVersion: string, toVersion: string): ReplicaResourceNeed | undefined;
 }
 
-export const UNKNOWN_NEED: Need = { restBytes: 0, peakBytes: 0 };
+export const UNKNOWN_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, order: Number.POSITIVE_INFINITY };
 /** The maximum size of a host's log. A repair never has to leave more than this free, however large the disk is. */
 const LOG_BYTES_MAX = 2 ** 30;
 
-function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): Gauge | undefined {
+function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): HostResourceUsage | undefined {
   if (sizeBytes === 0) return undefined;
-  const [usedBytes, limitBytes] = [sizeBytes - freeBytes, Math.max(1, sizeBytes - keptFreeBytes(sizeBytes))];
+  const [usedBytes, limitBytes] = [sizeBytes - freeBytes, Math.max(1, sizeBytes - reservedFreeBytes(sizeBytes))];
   const { diskFull: isFull, diskUsedBytes, replicas } = load;
   const isHigh = usedBytes > DISK_SHARES.relief * limitBytes;
   const high = isHigh ? `disk nearly full: ${Math.floor((100 * freeBytes) / sizeBytes)} % free` : "";
@@ -120,7 +121,7 @@ export const HEAP: Resource = {
   },
   needOf(leader, fromVersion, toVersion) {
     const { heapBytes: bytes = 0, sizeBytes = 0, items = 0 } = leader.load ?? {};
-    if (bytes === 0) return obeysHeap(leader) ? UNKNOWN_NEED : undefined;
+    if (bytes === 0) return refusesWritesOnFullHeap(leader) ? UNKNOWN_NEED : undefined;
     const expands = leader.split !== undefined && !TREES.versions.test(fromVersion) && TREES.versions.test(toVersion);
     const restBytes = expands ? TREES.factor * Math.max(bytes, sizeBytes + TREES.itemBytes * items) : bytes;
     return { restBytes, peakBytes: HEAP_ERROR * restBytes };
@@ -130,7 +131,7 @@ export const HEAP: Resource = {
 export const RESOURCES: readonly Resource[] = [DISK, LOG_DISK, HEAP];
 
 /** True for the shards that refuse writes while the heap of a member is full: `kv`, and objects in memory. */
-export function obeysHeap({ app, split }: ClusterInfo): boolean {
+export function refusesWritesOnFullHeap({ app, split }: ClusterInfo): boolean {
   return app === "kv" || (split !== undefined && storageOf(app) === "memory");
 }
 

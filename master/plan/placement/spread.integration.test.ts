@@ -1,11 +1,11 @@
 /** Sites of 2 + 2 + 1 hosts: repairs and drains keep a voter in each, and the masters know the shards that lack one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atOnce } from "../../../shared/scheduling/sliced.js";
+import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { join, LONG_MS, many } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { shardFindings, shardList } from "../../views/shard-views.js";
-import { forecastDrain, SpreadWatch } from "../index.js";
+import { forecastDrain, VoterSpreadTracker } from "../index.js";
 
 const ZONES = ["", "a", "a", "b", "b", "c"];
 const zoneOf = (i: number) => ({ zone: ZONES[i] ?? "" });
@@ -25,8 +25,8 @@ function sites(entries: number): World {
   return world;
 }
 
-function crowded(world: World, watch = new SpreadWatch()): ReadonlyMap<number, string> {
-  atOnce(watch.update(world.state.view()));
+function crowded(world: World, watch = new VoterSpreadTracker()): ReadonlyMap<number, string> {
+  runAllSteps(watch.update(world.state.view()));
   return watch.crowded;
 }
 
@@ -36,7 +36,7 @@ const targets = (world: World) => [...world.state.operations.values()].map(({ st
 test("a drain, its dry run and a repair put all replicas of a host on the other one of its site", () => {
   for (const begin of [drain, (world: World) => world.kill(1)]) {
     const world = sites(200);
-    const forecast = atOnce(forecastDrain(world.view(), world.nowMs, ["h1"]));
+    const forecast = runAllSteps(forecastDrain(world.view(), world.nowMs, ["h1"]));
     assert.deepEqual([[...forecast.arrivals], forecast.crowded], [[["h2", { replicas: 3, bytes: 3e9 }]], []]);
     begin(world);
     assert.ok(world.runUntil(() => !world.state.view().placedCounts.get("h1") && world.whole, 30_000));
@@ -85,7 +85,7 @@ test("a non-voting member on the only host of a site becomes the voter of that s
 
 test("a shard counts as not spread only while the hosts allow better, and stays healthy", () => {
   const world = World.ready(4, [{}, { voters: 1 }], zoneOf);
-  const watch = new SpreadWatch();
+  const watch = new VoterSpreadTracker();
   assert.equal(crowded(world, watch).size, 0, "two sites cannot do better");
   join(world, 5, zoneOf(5));
   world.run(1_000);

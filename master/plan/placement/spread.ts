@@ -3,10 +3,10 @@
  * value of a `vary` rule's label than the available hosts make necessary. That depends only on the state of shard 0. So
  * a shard is checked only when its record or the host records change, and an unchanged shard costs nothing.
  */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
-import { fits, labelOf, parseRules } from "./placement-rules.js";
+import { labelOf, matchesHostFilters, parseRules } from "./placement-rules.js";
 
 /**
  * A label over which voters should be spread. `least` is the number of voters that must share a value of the label even
@@ -18,13 +18,13 @@ interface Demand {
   readonly least: number;
 }
 
-export class SpreadWatch {
+export class VoterSpreadTracker {
   /** Maps each badly spread shard to the label for which too many of its voters have the same value. */
   readonly crowded = new Map<ShardId, string>();
   readonly #demands = new Map<string, readonly Demand[]>();
   #db: MasterView | undefined;
 
-  *update(db: MasterView): Sliced<void> {
+  *update(db: MasterView): SteppedComputation<void> {
     const before = this.#db;
     this.#db = db;
     const differs = (hostId: string): boolean =>
@@ -82,7 +82,7 @@ function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Dema
   const { vary, voters: filters } = parseRules(spec.placement).rules;
   const able = [...hosts.values()].filter((host) => {
     const isInUse = host.admitted && !host.draining && !host.removed && host.apps.includes(spec.app);
-    return isInUse && (spec.region === "" || host.region === spec.region) && fits(host, filters);
+    return isInUse && (spec.region === "" || host.region === spec.region) && matchesHostFilters(host, filters);
   });
   return ["machine", ...(vary.length === 0 ? ["zone"] : vary.map(({ key }) => key))].map((key, at) => {
     // For a `vary` rule, all hosts without the label form one domain. Otherwise each such host is a domain of its own.

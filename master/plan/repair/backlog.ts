@@ -1,6 +1,6 @@
 /** Explains that repairs are queued behind a limit, and estimates how long all of them will take. */
 
-import { type Operation, targetOf } from "../../db/index.js";
+import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlanView } from "../types.js";
 import type { Wait } from "../waits.js";
@@ -46,7 +46,7 @@ export function backlogWaits(ctx: PlanContext, backlog: Backlog, max: number): W
 function meanCopyMs({ db, wallClockMs }: PlanView): number | undefined {
   const isSample = (operation: Operation): boolean =>
     operation.state === "done" &&
-    targetOf(operation, "join") !== undefined &&
+    stepTargetOf(operation, "join") !== undefined &&
     wallClockMs - operation.updatedAtMs < SAMPLE_AGE_MS_MAX;
   const samples = db.history.filter(isSample).slice(-SAMPLES_MAX);
   const sumMs = samples.reduce((sum, { createdAtMs, updatedAtMs }) => sum + updatedAtMs - createdAtMs, 0);

@@ -6,25 +6,25 @@
  */
 import { spanText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
-import { type Operation, targetOf } from "../../db/index.js";
+import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { hasLostData, type MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots, type NonVoterSlot } from "../placement/non-voter-slots.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
-import { crashedBy } from "./crash-spread.js";
+import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
+import { hostsCrashedByShard } from "./crash-spread.js";
 
 /**
  * Returns why the operation should abandon its target host, as the note with which it fails. Undefined if it keeps the
  * host.
  */
-export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
-  const target = targetOf(operation, "join");
+export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
+  const target = stepTargetOf(operation, "join");
   // There is nothing to judge until the new replica is a member. Until then, the operation waits for the leader.
   const member = facts.members.find(({ replicaId }) => replicaId === target?.replicaId);
   if (facts.leader === undefined || member === undefined) return undefined;
   const { hostId, progressProblem: problem } = member;
-  if (crashedBy(ctx, facts).includes(hostId))
+  if (hostsCrashedByShard(ctx, facts).includes(hostId))
     return "the crashes of the shard's hosts have followed it to the new host";
   const fails = ctx.host(hostId)?.fails === true;
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
@@ -42,7 +42,7 @@ export function whyBadTarget(ctx: PlanContext, facts: ShardFacts, operation: Ope
  * True if the old member's own host could take the new replica. This requires that the old member has lost its data, so
  * that it can be removed first.
  */
-export function canTakeItsPlace(ctx: PlanContext, old: MemberFacts | undefined): boolean {
+export function canReuseOldMemberHost(ctx: PlanContext, old: MemberFacts | undefined): boolean {
   return old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up";
 }
 
@@ -57,11 +57,11 @@ function hasOtherHost(
   excludeFailedTargets: boolean,
 ): boolean {
   const { shardId, spec } = facts.shard;
-  const role = targetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
+  const role = stepTargetOf(operation, "promote") ? "voter" : operation.kind === "addWitness" ? "witness" : "nonVoting";
   const slot = role === "nonVoting" ? slotOf(ctx, facts, operation) : undefined;
-  const old = facts.members.find(({ replicaId }) => replicaId === targetOf(operation, "remove")?.replicaId);
-  if (!excludeFailedTargets && canTakeItsPlace(ctx, old)) return true;
-  const [taken, staying] = [hostsHolding(ctx, facts), stayingHosts(facts, old)];
+  const old = facts.members.find(({ replicaId }) => replicaId === stepTargetOf(operation, "remove")?.replicaId);
+  if (!excludeFailedTargets && canReuseOldMemberHost(ctx, old)) return true;
+  const [taken, staying] = [hostsWithReplicaOf(ctx, facts), remainingVoterHosts(facts, old)];
   const placement = placeReplica(ctx, {
     shardId,
     spec,
@@ -81,6 +81,6 @@ function hasOtherHost(
  */
 function slotOf(ctx: PlanContext, { shard, membership }: ShardFacts, operation: Operation): NonVoterSlot | undefined {
   const nonVotings = new Map(membership.nonVotings);
-  nonVotings.delete(targetOf(operation, "join")?.replicaId ?? 0);
+  nonVotings.delete(stepTargetOf(operation, "join")?.replicaId ?? 0);
   return matchNonVoterSlots(ctx, shard, { ...membership, nonVotings }).missing[0];
 }

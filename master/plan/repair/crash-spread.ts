@@ -6,13 +6,13 @@
  * blamed only when a second host crashes.
  */
 import type { HostId } from "../../../shared/types/ids.js";
-import { targetOf } from "../../db/index.js";
+import { stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { ReplicaAddition } from "./replica-additions.js";
 
 /** Returns the hosts that the shard seems to have crashed. The result is empty if the shard is not blamed. */
-export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {
+export function hostsCrashedByShard(ctx: PlanContext, { shard, voters }: ShardFacts): readonly HostId[] {
   const ageMs = ctx.view.wallClockMs - shard.createdAtMs;
   const crashes = (hostId: HostId): boolean => {
     const host = ctx.host(hostId);
@@ -26,7 +26,7 @@ export function crashedBy(ctx: PlanContext, { shard, voters }: ShardFacts): read
   if (!hosts.some((hostId) => crashes(hostId) || ctx.host(hostId)?.fresh !== true)) return [];
   const crashed = new Set<HostId>();
   for (const copy of ctx.additions.of(shard.shardId).filter((one) => isFollowed(ctx, one))) {
-    const from = targetOf(copy.operation, "remove")?.hostId ?? "";
+    const from = stepTargetOf(copy.operation, "remove")?.hostId ?? "";
     if (ctx.nowMs - (ctx.host(from)?.crashingSinceMs ?? ctx.nowMs) > copy.ageMs) crashed.add(from);
     crashed.add(copy.to);
   }

@@ -5,10 +5,10 @@
  * to move a leadership.
  */
 import type { PlanContext } from "../context.js";
-import { leaderHandicap, leaderObstacle } from "../eligibility.js";
+import { findMemberLeaderConcern, leaderCandidatePenalty } from "../eligibility.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
-import type { ApiTransfer } from "../types.js";
+import type { ApiLeaderTransfer } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**
@@ -22,14 +22,16 @@ const UNANSWERED_ATTEMPT = 3;
  */
 const LAST_CHOICE_EVERY = 4;
 
-export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiTransfer | undefined {
+export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiLeaderTransfer | undefined {
   const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
   if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;
-  const able = facts.voters.filter((m) => m.hostId !== hostId && leaderObstacle(ctx, facts, m, "cutOff") === undefined);
+  const able = facts.voters.filter(
+    (m) => m.hostId !== hostId && findMemberLeaderConcern(ctx, facts, m, "cutOff") === undefined,
+  );
   // The choice is random, because a voter may be lagging without the masters knowing it while its leader does not
   // report.
   const { shardId } = facts.shard;
-  const best = able.filter((m) => leaderHandicap(ctx, facts, m, "cutOff") === 0);
+  const best = able.filter((m) => leaderCandidatePenalty(ctx, facts, m, "cutOff") === 0);
   const choices = best.length === 0 || ctx.pick(shardId, LAST_CHOICE_EVERY, 1) === 0 ? able : best;
   const next = choices[ctx.pick(shardId, Math.max(1, choices.length))];
   return next && { hostId, replicaId: next.replicaId };

@@ -7,9 +7,9 @@ import { test } from "node:test";
 import { isChosen } from "../../../test/kit/volume.js";
 import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { type Operation, type ShardSpec, targetOf } from "../../db/index.js";
-import { explainShard, planRestore, shardLoss } from "../index.js";
-import { stepsFor } from "./repair.js";
+import { type Operation, type ShardSpec, stepTargetOf } from "../../db/index.js";
+import { assessShardLossById, explainShard, planRestore } from "../index.js";
+import { buildAdditionSteps } from "./repair.js";
 
 const numberOf = (hostId = ""): number => Number(hostId.slice(1));
 const membershipOf = (world: World) => world.shards.get(1)?.membership ?? assert.fail("no shard");
@@ -37,13 +37,17 @@ function move(role: "voters" | "nonVotings") {
     const [replicaId, from] = [...members].at(-1) ?? assert.fail();
     const { hostId, dataSetId } = [...world.hosts.values()].find((h) => h.replicas.size === 0) ?? assert.fail();
     const kind = role === "voters" ? "move" : "addNonVoting";
-    const steps = stepsFor(kind, { replicaId: 0, hostId, dataSetId }, { replicaId, hostId: from, dataSetId: "" });
+    const steps = buildAdditionSteps(
+      kind,
+      { replicaId: 0, hostId, dataSetId },
+      { replicaId, hostId: from, dataSetId: "" },
+    );
     world.commit({ kind: "openOperation", operation: "move", shardId: 1, reason: "", steps, lineage, cci, atMs: 0 });
   };
 }
 
 function recover(world: World): void {
-  const loss = shardLoss(world.view(), 1);
+  const loss = assessShardLossById(world.view(), 1);
   const survivor = "code" in loss ? assert.fail(loss.text) : (loss.survivors[0] ?? assert.fail());
   const { lineage, configChangeIndex: cci } = membershipOf(world);
   const entries = [{ shardId: 1, survivor, lineage, cci }];
@@ -104,7 +108,7 @@ function at({ spec, before, begin }: Kind, moment: number): World | undefined {
 
 function strike(world: World, kind: Kind, fate: (world: World, host: number) => void, name: string): void {
   const operation = operationOf(world) ?? assert.fail();
-  const target = targetOf(operation, "join") ?? operation.steps[0]?.targets[0];
+  const target = stepTargetOf(operation, "join") ?? operation.steps[0]?.targets[0];
   const explained = (): string => `${name}\n${explainShard(world.view(), 0, 1).join("\n")}`;
   const hasEnded = (): boolean => !world.state.operations.has(operation.operationId);
   fate(world, numberOf(target?.hostId));

@@ -8,7 +8,7 @@
 import { backoffMs } from "../../../shared/backoff.js";
 import type { HostAction, HostRequest } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import type { Command, Operation, ReplicaPlace } from "../../db/index.js";
+import type { Command, Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 
@@ -25,7 +25,7 @@ export interface HostRequestSpec {
 /**
  * Builds a request to a host. Undefined if the host has not reported, or has reached its request limit in this pass.
  */
-export function requestTo(ctx: PlanContext, wanted: HostRequestSpec): PlannedAction | undefined {
+export function buildHostRequestAction(ctx: PlanContext, wanted: HostRequestSpec): PlannedAction | undefined {
   const report = ctx.view.reports.of(wanted.hostId);
   if (report === undefined || !ctx.takeRequest(wanted.hostId)) return undefined;
   const request: HostRequest = {
@@ -68,7 +68,7 @@ export function hasAttemptExpired(ctx: PlanContext, { shardId, operationId, step
 }
 
 /** Why the operation abandons the host of its new replica; undefined if the host works or may come back. */
-export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaPlace): string | undefined {
+export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaLocation): string | undefined {
   const [record, host] = [ctx.view.db.hosts.get(hostId), ctx.host(hostId)];
   if (record === undefined || record.removed) return "the new host is removed";
   if (record.dataSetId !== dataSetId) return "the new host lost its data set";
@@ -78,11 +78,11 @@ export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaPlac
   return isSilent ? "the new host is silent" : undefined;
 }
 
-export function commit(shardId: ShardId, command: Command, reason: string): PlannedAction {
+export function buildCommitAction(shardId: ShardId, command: Command, reason: string): PlannedAction {
   return { kind: "commit", shardId, command, reason };
 }
 
-export function advance(
+export function buildAdvanceAction(
   ctx: PlanContext,
   operation: Operation,
   to: { readonly step: number; readonly lineage: number; readonly cci: number; readonly note: string },
@@ -98,10 +98,10 @@ export function advance(
     note: to.note,
     atMs: ctx.view.wallClockMs,
   };
-  return commit(operation.shardId, command, to.note);
+  return buildCommitAction(operation.shardId, command, to.note);
 }
 
-export function finish(
+export function buildFinishAction(
   ctx: PlanContext,
   operation: Operation,
   state: "done" | "canceled" | "failed",
@@ -109,5 +109,5 @@ export function finish(
 ): PlannedAction {
   const { operationId, step: fromStep } = operation;
   const command: Command = { kind: "finishOperation", operationId, fromStep, state, note, atMs: ctx.view.wallClockMs };
-  return commit(operation.shardId, command, note);
+  return buildCommitAction(operation.shardId, command, note);
 }

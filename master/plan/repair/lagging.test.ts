@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { shardFindings } from "../../views/shard-views.js";
-import { explainUnreached } from "../index.js";
+import { explainBrokenLinks } from "../index.js";
 
 /** Clients write this many entries in each step, of which a new member takes 40. Returns what `status` says then. */
 function notesAt(entries: number): string {
@@ -38,7 +38,7 @@ test("a host that reports while its leader misses it stays named between two gap
   world.run(2 * TIMING.suspectMs);
   world.start(number);
   assert.equal(
-    world.runUntil(() => explainUnreached(world.view()).size > 0, 10_000),
+    world.runUntil(() => explainBrokenLinks(world.view()).size > 0, 10_000),
     false,
   );
 
@@ -47,9 +47,9 @@ test("a host that reports while its leader misses it stays named between two gap
   world.run(2 * TIMING.suspectMs);
   heardMs.set = Map.prototype.set;
   world.run(2_000);
-  assert.deepEqual([world.lastPlan?.unhealthyShards, [...explainUnreached(world.view()).keys()]], [0, [hostId]]);
+  assert.deepEqual([world.lastPlan?.unhealthyShards, [...explainBrokenLinks(world.view()).keys()]], [0, [hostId]]);
   world.run(CONFIG.coolMs);
-  assert.equal(explainUnreached(world.view()).size, 0);
+  assert.equal(explainBrokenLinks(world.view()).size, 0);
 });
 
 test("a leader that hears none of its voters is named, and they are not", () => {
@@ -57,5 +57,5 @@ test("a leader that hears none of its voters is named, and they are not", () => 
   const { heardMs, membership, leader } = world.shards.get(1) ?? assert.fail();
   heardMs.set = (id, atMs) => (id === leader ? Map.prototype.set.call(heardMs, id, atMs) : heardMs);
   world.run(2 * TIMING.suspectMs);
-  assert.deepEqual([...explainUnreached(world.view()).keys()], [membership.voters.get(leader)]);
+  assert.deepEqual([...explainBrokenLinks(world.view()).keys()], [membership.voters.get(leader)]);
 });

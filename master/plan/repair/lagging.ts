@@ -3,7 +3,7 @@
  * early. progress.ts decides when such a member is replaced.
  */
 
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import { durationText } from "../../../shared/text/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
@@ -28,12 +28,12 @@ export function lagText(ctx: PlanContext, { operation, leader, members }: ShardF
   const forMs = ctx.view.config.timing.disconnectedMs;
   if (ctx.nowMs - member.progress.gainedMs < forMs) return "";
   const what = `the new replica ${member.replicaId} on ${member.hostId} cannot catch up`;
-  const evidence = `it is ${counted(gap, "entry", "entries")} behind, and has not gained for ${durationText(forMs)}`;
+  const evidence = `it is ${pluralize(gap, "entry", "entries")} behind, and has not gained for ${durationText(forMs)}`;
   return `${what}: ${evidence}; check the network and the load of that host, or write less`;
 }
 
 /** Remembers the pairs of hosts between which a leader does not hear a voter, or cannot replicate entries to it. */
-export function noteUnreached(ctx: PlanContext, { leader, voters }: ShardFacts): void {
+export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFacts): void {
   const { memberSilentMs } = ctx.view.config;
   for (const { replicaId, hostId, condition, live, trouble, progress: tracked } of voters) {
     if (live || trouble !== undefined || (condition !== "running" && condition !== "unconfirmed")) continue;
@@ -52,7 +52,7 @@ export function noteUnreached(ctx: PlanContext, { leader, voters }: ShardFacts):
  * link may be at fault, because even a host that receives nothing may be a leader. So the host with the most broken
  * links is named first, and its peers are not named again for the same links.
  */
-export function unreachedHosts(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
+export function hostsWithBrokenLinks(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();
   for (const { memberHostId: member, leaderHostId: leader, atMs } of ctx.view.memory.brokenLinks.values()) {
     // Evidence from before a host changed its state does not count.

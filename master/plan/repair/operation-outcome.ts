@@ -1,10 +1,10 @@
 /** Result of the operation rules for one shard in one pass. */
 import type { OperationKind, OperationStep } from "../../db/index.js";
-import type { Unplaced } from "../placement/placement.js";
+import type { PlacementFailure } from "../placement/placement.js";
 import type { PlannedAction } from "../types.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 
-export interface Outcome {
+export interface OperationOutcome {
   readonly actions: readonly PlannedAction[];
   /** The current activity; empty = none. */
   readonly doing: string;
@@ -12,14 +12,14 @@ export interface Outcome {
   readonly waiting: readonly Wait[];
 }
 
-export const nothing: Outcome = { actions: [], doing: "", waiting: NO_WAITS };
+export const IDLE_OUTCOME: OperationOutcome = { actions: [], doing: "", waiting: NO_WAITS };
 
-export function acting(action: PlannedAction | undefined, doing: string): Outcome {
+export function outcomeWithAction(action: PlannedAction | undefined, doing: string): OperationOutcome {
   if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };
   return { actions: [action], doing, waiting: NO_WAITS };
 }
 
-export function waiting(doing: string, ...waits: readonly Wait[]): Outcome {
+export function outcomeWithWaits(doing: string, ...waits: readonly Wait[]): OperationOutcome {
   return { actions: [], doing, waiting: waits };
 }
 
@@ -34,16 +34,16 @@ export interface WantedOperation {
    * Builds the steps. It is called only when the operation is opened, because the choice of a host depends on the
    * earlier decisions of the pass.
    */
-  readonly build: () => Built | NotBuilt;
+  readonly build: () => BuiltOperation | UnplacedOperation;
 }
 
 /** The result of building an operation when no host can take the new replica. */
-export interface NotBuilt extends Unplaced {
+export interface UnplacedOperation extends PlacementFailure {
   /** An action to take instead of the operation, such as restarting the old member. */
   readonly instead?: PlannedAction | undefined;
 }
 
-export interface Built {
+export interface BuiltOperation {
   readonly kind: OperationKind;
   readonly steps: readonly OperationStep[];
 }

@@ -8,20 +8,27 @@
 import { type HostAction, troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
-import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from "../../db/index.js";
+import { type Operation, type OperationStep, type ReplicaLocation, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import { hasNextLeader, mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { isExpendable, isUnhealthy, isUnreliable, type MemberFacts } from "../member-facts.js";
+import { isUnhealthy, isUnreliable, type MemberFacts, mayRemoveBeforeReplacement } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
 import { waitText } from "../wait-text.js";
 import { NO_WAITS, type Wait } from "../waits.js";
-import { whyBadTarget } from "./bad-target.js";
-import { advance, finish, hasAttemptExpired, requestTo, stepRequestId, whyHostLost } from "./host-requests.js";
-import { acting, type Outcome, waiting } from "./operation-outcome.js";
+import { whyAbandonTargetHost } from "./bad-target.js";
+import {
+  buildAdvanceAction,
+  buildFinishAction,
+  buildHostRequestAction,
+  hasAttemptExpired,
+  stepRequestId,
+  whyHostLost,
+} from "./host-requests.js";
+import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
-import { guardStep } from "./quorum-guard.js";
-import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js";
+import { checkQuorumForStep } from "./quorum-guard.js";
+import { lostVotingMembers, promotionRaisesQuorum, stepToTake } from "./replacement.js";
 import { checkStepTimeout, type OperationEnd } from "./step-timeout.js";
 
 /** For each kind of step, the note that is added to the operation's history when the step begins. */
@@ -49,45 +56,50 @@ interface RunningOperation {
   readonly doing: string;
 }
 
-export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): Outcome {
+export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
   const running: RunningOperation = { ctx, facts, operation, doing: describe(operation) };
   const current = operation.steps[operation.step];
-  if (current === undefined) return acting(finish(ctx, operation, "failed", "no such step"), running.doing);
+  if (current === undefined)
+    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", "no such step"), running.doing);
   const m = facts.membership;
   if (current.expectedLineage !== m.lineage) {
-    return acting(finish(ctx, operation, "canceled", "the membership was forced meanwhile"), running.doing);
+    return outcomeWithAction(
+      buildFinishAction(ctx, operation, "canceled", "the membership was forced meanwhile"),
+      running.doing,
+    );
   }
-  if (facts.leader === undefined) return waiting(running.doing, { kind: "noLeader", at: "operation" });
+  if (facts.leader === undefined) return outcomeWithWaits(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // Shard 0 records a failure against the replica of the current step. Advance past the removal first, so that the new
   // replica is blamed and not the old one.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
-    const failure = finish(ctx, { ...operation, step }, end.state, end.note);
+    const failure = buildFinishAction(ctx, { ...operation, step }, end.state, end.note);
     return {
-      actions: [advance(ctx, operation, { step, ...at, note: "" }), failure],
+      actions: [buildAdvanceAction(ctx, operation, { step, ...at, note: "" }), failure],
       doing: running.doing,
       waiting: NO_WAITS,
     };
   }
-  if (end !== undefined) return acting(finish(ctx, operation, end.state, end.note), running.doing);
+  if (end !== undefined)
+    return outcomeWithAction(buildFinishAction(ctx, operation, end.state, end.note), running.doing);
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
   if (next >= operation.steps.length)
-    return acting(finish(ctx, operation, "done", "all steps are complete"), running.doing);
+    return outcomeWithAction(buildFinishAction(ctx, operation, "done", "all steps are complete"), running.doing);
   if (next > operation.step) {
     const note = STEP_TEXTS[(operation.steps[next] ?? current).kind];
-    return acting(advance(ctx, operation, { step: next, ...at, note }), running.doing);
+    return outcomeWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
   }
   const changes = current.kind !== "join" && current.kind !== "catchUp" && current.kind !== "create";
   if (changes && current.expectedCci !== m.configChangeIndex) {
     const note = "the members have changed meanwhile, so the step is tried again";
-    return acting(advance(ctx, operation, { step: next, ...at, note }), running.doing);
+    return outcomeWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
   }
   const step = stepToTake(ctx, facts, operation, current);
-  if ("wait" in step) return waiting(running.doing, step.wait);
+  if ("wait" in step) return outcomeWithWaits(running.doing, step.wait);
   return perform({ ...running, doing: describe(operation, step) }, step);
 }
 
@@ -122,15 +134,15 @@ function isDone(facts: ShardFacts, step: OperationStep | undefined): boolean {
   }
 }
 
-function memberOf(facts: ShardFacts, place: ReplicaPlace): MemberFacts | undefined {
+function memberOf(facts: ShardFacts, place: ReplicaLocation): MemberFacts | undefined {
   return facts.members.find((m) => m.replicaId === place.replicaId);
 }
 
 /** Why the operation must end now; undefined = it continues. Checked in every pass. */
 function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const { facts, operation } = running;
-  const newMember = targetOf(operation, "join");
-  const oldMember = targetOf(operation, "remove");
+  const newMember = stepTargetOf(operation, "join");
+  const oldMember = stepTargetOf(operation, "remove");
   if (newMember === undefined) return whyNotRemove(running, oldMember);
   const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newMember.replicaId);
   if (promoted) return whyEndAfterPromotion(running, newMember, oldMember);
@@ -170,30 +182,30 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
  */
 function cancelForLostVoter(
   facts: ShardFacts,
-  newMember: ReplicaPlace,
-  oldMember: ReplicaPlace | undefined,
+  newMember: ReplicaLocation,
+  oldMember: ReplicaLocation | undefined,
 ): OperationEnd | undefined {
   if (facts.membership.witnesses.has(newMember.replicaId)) return undefined;
   const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (old?.role === "voter" && old.lost) return undefined;
   if (oldMember !== undefined && old === undefined && !promotionRaisesQuorum(facts)) return undefined;
-  const other = lostVoting(facts).find((m) => m.replicaId !== newMember.replicaId && m !== old);
+  const other = lostVotingMembers(facts).find((m) => m.replicaId !== newMember.replicaId && m !== old);
   if (other === undefined) return undefined;
   return { state: "canceled", note: `replica ${other.replicaId} on ${other.hostId} is lost and comes first` };
 }
 
 function whyNotMove(
   { facts, operation }: RunningOperation,
-  oldMember: ReplicaPlace | undefined,
+  oldMember: ReplicaLocation | undefined,
 ): OperationEnd | undefined {
   const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   const isLastStep = operation.step === operation.steps.length - 1;
   // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
   // and must not be canceled.
-  if (old === undefined && isLastStep && targetOf(operation, "promote") === undefined) return undefined;
+  if (old === undefined && isLastStep && stepTargetOf(operation, "promote") === undefined) return undefined;
   const { voters } = facts.shard.spec;
   // The old voter died and was removed before the promotion. Continue, because the shard needs the new voter.
-  if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
+  if (old === undefined && stepTargetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
   // A move has no time limit, so it must not keep a repair waiting. The repair reuses the move's new member.
@@ -205,8 +217,8 @@ function whyNotMove(
 
 function whyNotWitness(
   facts: ShardFacts,
-  newMember: ReplicaPlace,
-  oldMember: ReplicaPlace | undefined,
+  newMember: ReplicaLocation,
+  oldMember: ReplicaLocation | undefined,
 ): OperationEnd | undefined {
   if (facts.membership.witnesses.has(newMember.replicaId)) return undefined;
   const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
@@ -216,7 +228,7 @@ function whyNotWitness(
     : { state: "canceled", note: "the shard has enough witnesses now" };
 }
 
-function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace): OperationEnd | undefined {
+function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaLocation): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
   const host = ctx.view.db.hosts.get(newMember.hostId);
   const member = memberOf(facts, newMember);
@@ -231,7 +243,7 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace)
     return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };
   }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
-  const bad = whyBadTarget(ctx, facts, operation);
+  const bad = whyAbandonTargetHost(ctx, facts, operation);
   return bad === undefined ? member && checkStepTimeout(ctx, operation, member) : { state: "failed", note: bad };
 }
 
@@ -242,8 +254,8 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaPlace)
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
-  newMember: ReplicaPlace,
-  oldMember: ReplicaPlace | undefined,
+  newMember: ReplicaLocation,
+  oldMember: ReplicaLocation | undefined,
 ): OperationEnd | undefined {
   const { ctx, facts, operation } = running;
   const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
@@ -262,7 +274,7 @@ function whyEndAfterPromotion(
 
 function whyNotRemove(
   { facts, operation }: RunningOperation,
-  oldMember: ReplicaPlace | undefined,
+  oldMember: ReplicaLocation | undefined,
 ): OperationEnd | undefined {
   const member = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   if (member === undefined || operation.step > 0) return undefined;
@@ -279,45 +291,54 @@ function whyNotRemove(
   }
   // The removal that an earlier operation requested may have taken effect after this operation was opened, so check
   // again that the voter can be spared.
-  return isExpendable(member) || facts.voters.length > spec.voters
+  return mayRemoveBeforeReplacement(member) || facts.voters.length > spec.voters
     ? undefined
     : { state: "canceled", note: "the shard no longer has a surplus voter" };
 }
 
-function perform(running: RunningOperation, step: OperationStep): Outcome {
+function perform(running: RunningOperation, step: OperationStep): OperationOutcome {
   const { ctx, facts, operation, doing } = running;
   const target = step.targets[0];
   const leader = facts.leader;
-  if (target === undefined || leader === undefined) return waiting(doing, { kind: "noLeader", at: "step" });
+  if (target === undefined || leader === undefined) return outcomeWithWaits(doing, { kind: "noLeader", at: "step" });
   const { replicaId } = target;
   const cci = { configChangeIndex: facts.membership.configChangeIndex };
   switch (step.kind) {
     case "addWitness":
     case "addNonVoting": {
       const { kind } = step;
-      if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
-      const refusal = guardStep(facts, { kind });
-      if (refusal !== undefined) return waiting(doing, refusal);
-      return ask(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
+      if (!ctx.current.has(target.hostId))
+        return outcomeWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+      const refusal = checkQuorumForStep(facts, { kind });
+      if (refusal !== undefined) return outcomeWithWaits(doing, refusal);
+      return requestCurrentStep(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
     }
     case "join":
       return join(running, target);
     case "catchUp":
       return catchUp(running, target);
     case "promote": {
-      const refusal = guardStep(facts, { kind: "promote", replicaId });
-      if (refusal !== undefined) return waiting(doing, refusal);
-      return ask(running, leader.hostId, replicaId, { kind: "promote", replicaId, target: target.hostId, ...cci });
+      const refusal = checkQuorumForStep(facts, { kind: "promote", replicaId });
+      if (refusal !== undefined) return outcomeWithWaits(doing, refusal);
+      return requestCurrentStep(running, leader.hostId, replicaId, {
+        kind: "promote",
+        replicaId,
+        target: target.hostId,
+        ...cci,
+      });
     }
     case "remove": {
-      const refusal = guardStep(facts, { kind: "remove", replicaId });
-      if (refusal !== undefined) return waiting(doing, refusal);
+      const refusal = checkQuorumForStep(facts, { kind: "remove", replicaId });
+      if (refusal !== undefined) return outcomeWithWaits(doing, refusal);
       const first = moveLeaderBeforeRemoval(running, leader, replicaId);
       if (first !== undefined) return first;
-      return ask(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
+      return requestCurrentStep(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
     default:
-      return acting(finish(ctx, operation, "failed", `a ${step.kind} step in a membership operation`), doing);
+      return outcomeWithAction(
+        buildFinishAction(ctx, operation, "failed", `a ${step.kind} step in a membership operation`),
+        doing,
+      );
   }
 }
 
@@ -329,7 +350,7 @@ function moveLeaderBeforeRemoval(
   running: RunningOperation,
   leader: LeaderClaim,
   replicaId: ReplicaId,
-): Outcome | undefined {
+): OperationOutcome | undefined {
   const { ctx, facts, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
   if (!mayAwaitTransfer(ctx, facts, "beforeRemoval")) return undefined;
@@ -342,7 +363,7 @@ function moveLeaderBeforeRemoval(
  * the snapshot, so a later change of leader would restart the transfer. Returns undefined once the snapshot may be
  * sent, which is also the case if the leadership does not move in time.
  */
-function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outcome | undefined {
+function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): OperationOutcome | undefined {
   const from = facts.leader?.hostId ?? "";
   const why = ctx.evacuationReason(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
   if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
@@ -358,7 +379,7 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Outc
  * Transfers the leadership, if possible, so that another leader sends the snapshot. This is done when snapshot
  * transfers keep failing or a running member does not catch up, because the cause may be the leader's own network link.
  */
-function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
+function changeSender({ ctx, facts, operation, doing }: RunningOperation): OperationOutcome | undefined {
   const term = facts.leader?.info.term ?? 0;
   const isSuspected =
     (facts.shard.failure?.count ?? 0) >= SENDER_FAILURES ||
@@ -374,14 +395,15 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Outco
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
-function join(running: RunningOperation, target: ReplicaPlace): Outcome {
+function join(running: RunningOperation, target: ReplicaLocation): OperationOutcome {
   const { ctx, facts, doing } = running;
-  if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
+  if (!ctx.current.has(target.hostId)) return outcomeWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
   const stored = ctx.view.reports.dataOn(target.hostId, facts.shard.shardId);
-  if (stored === undefined) return waiting(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
+  if (stored === undefined)
+    return outcomeWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
   if (stored.includes(target.replicaId))
-    return waiting(doing, { kind: "targetStart", hostId: target.hostId, awaits: "restart" });
+    return outcomeWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "restart" });
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
@@ -390,21 +412,33 @@ function join(running: RunningOperation, target: ReplicaPlace): Outcome {
   const action: HostAction = witness
     ? { kind: "joinWitness", replicaId, settings }
     : { kind: "join", replicaId, app, settings };
-  return ask(running, target.hostId, replicaId, action);
+  return requestCurrentStep(running, target.hostId, replicaId, action);
 }
 
-function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaPlace): Outcome {
+function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocation): OperationOutcome {
   const member = memberOf(facts, target);
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
   const copy = progress.find(({ replicaId }) => replicaId === target.replicaId)?.copy;
-  if (member?.restoring === true) return waiting(doing, { kind: "copyLoading" });
-  if (!ctx.current.has(target.hostId)) return waiting(doing, { kind: "targetSilent", hostId: target.hostId });
-  return waiting(doing, { kind: "copy", replicaId: target.replicaId, hostId: target.hostId, match, commit, copy });
+  if (member?.restoring === true) return outcomeWithWaits(doing, { kind: "copyLoading" });
+  if (!ctx.current.has(target.hostId)) return outcomeWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+  return outcomeWithWaits(doing, {
+    kind: "copy",
+    replicaId: target.replicaId,
+    hostId: target.hostId,
+    match,
+    commit,
+    copy,
+  });
 }
 
 /** Sends the request for the current step. If it has no effect for a while, it is retried with a new request id. */
-export function ask(running: RunningOperation, hostId: string, replicaId: number, action: HostAction): Outcome {
+export function requestCurrentStep(
+  running: RunningOperation,
+  hostId: string,
+  replicaId: number,
+  action: HostAction,
+): OperationOutcome {
   const { ctx, facts, operation, doing } = running;
   const requestId = stepRequestId(operation, replicaId);
   const result = ctx.view.refusals.get(requestId);
@@ -412,14 +446,17 @@ export function ask(running: RunningOperation, hostId: string, replicaId: number
   if (hasAttemptExpired(ctx, operation)) {
     const saidNo = refused === undefined ? "" : waitText(refused);
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
-      return acting(finish(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`), doing);
+      return outcomeWithAction(
+        buildFinishAction(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`),
+        doing,
+      );
     }
     const { lineage, configChangeIndex: cci } = facts.membership;
     const note = saidNo === "" ? "no effect so far, trying again" : saidNo;
-    return acting(advance(ctx, operation, { step: operation.step, lineage, cci, note }), doing);
+    return outcomeWithAction(buildAdvanceAction(ctx, operation, { step: operation.step, lineage, cci, note }), doing);
   }
   const { shardId, operationId } = operation;
-  const request = requestTo(ctx, { hostId, shardId, operationId, requestId, action, reason: doing });
-  const outcome = acting(request, doing);
+  const request = buildHostRequestAction(ctx, { hostId, shardId, operationId, requestId, action, reason: doing });
+  const outcome = outcomeWithAction(request, doing);
   return refused === undefined ? outcome : { ...outcome, waiting: [refused] };
 }

@@ -16,7 +16,7 @@ export function isLedByDiverged(ctx: PlanContext, { shard, leader }: ShardFacts)
   return leader !== undefined && ctx.isQuarantined(shard.shardId, leader.info.replicaId);
 }
 
-export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeeping {
+export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): Housekeeping {
   const { shard, leader } = facts;
   if (ctx.view.db.quarantines.get(shard.shardId) === undefined) return NO_HOUSEKEEPING;
   const actions: Housekeeping["actions"][number][] = [];

@@ -7,7 +7,7 @@
 import type { ReplicaId } from "../../../shared/types/ids.js";
 import { makesNoProgress } from "../member-condition.js";
 import type { ShardFacts } from "../shard-facts.js";
-import type { GuardObstacle, GuardWait } from "../waits.js";
+import type { QuorumGuardObstacle, QuorumGuardWait } from "../waits.js";
 
 export type MembershipStep =
   | { readonly kind: "addNonVoting" }
@@ -17,12 +17,12 @@ export type MembershipStep =
   | { readonly kind: "remove"; readonly replicaId: ReplicaId };
 
 /** Why the step must not be taken now; undefined = it is safe. */
-export function guardStep(facts: ShardFacts, step: MembershipStep): GuardWait | undefined {
+export function checkQuorumForStep(facts: ShardFacts, step: MembershipStep): QuorumGuardWait | undefined {
   const obstacle = obstacleOf(facts, step);
   return obstacle && { kind: "quorumGuard", obstacle };
 }
 
-function obstacleOf(facts: ShardFacts, step: MembershipStep): GuardObstacle | undefined {
+function obstacleOf(facts: ShardFacts, step: MembershipStep): QuorumGuardObstacle | undefined {
   if (facts.leader === undefined) return { kind: "noLeader" };
   if (facts.margin < 0) return { kind: "noQuorum", live: facts.margin + facts.quorum, quorum: facts.quorum };
   let voters = facts.voters.length + facts.witnesses.length;

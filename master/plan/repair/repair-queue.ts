@@ -1,15 +1,15 @@
 /** Opens the operations that shards need, most urgent first, within the limits for concurrent repairs. */
-import type { Sliced } from "../../../shared/scheduling/sliced.js";
+import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Command } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { isBusy } from "../placement/placement.js";
+import { isAtIncomingRepairLimit } from "../placement/placement.js";
 import type { ShardChecks } from "../shard-checks.js";
-import type { ShardPass } from "../shard-rules.js";
-import type { PlannedAction, PlanView, QueuePlace, ShardStatus } from "../types.js";
-import { finding, NO_WAITS } from "../waits.js";
+import type { ShardCheckResult } from "../shard-rules.js";
+import type { PlannedAction, PlanView, RepairQueueEntry, ShardStatus } from "../types.js";
+import { createFindingNote, NO_WAITS } from "../waits.js";
 import type { Backlog } from "./backlog.js";
-import { commit } from "./host-requests.js";
+import { buildCommitAction } from "./host-requests.js";
 
 /**
  * A shard that needs an operation. `pass` is the result of its check, if this planning pass has checked it. Otherwise
@@ -19,15 +19,15 @@ export interface QueuedShard {
   readonly shardId: ShardId;
   readonly margin: number;
   readonly sinceMs: number;
-  readonly pass: ShardPass | undefined;
-  readonly place: QueuePlace | undefined;
+  readonly pass: ShardCheckResult | undefined;
+  readonly place: RepairQueueEntry | undefined;
 }
 
 /**
  * Returns the shards that need an operation. Those closest to losing their quorum (with the smallest margin) come
  * first, and then those that have waited the longest.
  */
-export function listQueue(ctx: PlanContext, checks: ShardChecks): QueuedShard[] {
+export function buildRepairQueue(ctx: PlanContext, checks: ShardChecks): QueuedShard[] {
   const queue: QueuedShard[] = [];
   for (const pass of checks.passes) {
     if (pass.wantedOperation === undefined) continue;
@@ -46,12 +46,12 @@ export function repairsMaxOf({ db, detector }: PlanView): number {
 }
 
 /** Opens operations for the queued shards, in order. Shards that have to wait for a limit are counted in `backlog`. */
-export function* openQueued(
+export function* openQueuedOperations(
   ctx: PlanContext,
   checks: ShardChecks,
   queue: readonly QueuedShard[],
   backlog: Backlog,
-): Sliced<PlannedAction[]> {
+): SteppedComputation<PlannedAction[]> {
   const actions: PlannedAction[] = [];
   for (const { shardId, pass, place } of queue) {
     yield;
@@ -65,12 +65,15 @@ export function* openQueued(
 }
 
 /** True if the obstacle that the shard's last check found is still there. */
-function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: QueuePlace, backlog: Backlog): boolean {
+function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: RepairQueueEntry, backlog: Backlog): boolean {
   if (ctx.repairsWeight >= repairsMaxOf(ctx.view)) {
     backlog.inAll += 1;
     return true;
   }
-  if (busyHosts === undefined || !busyHosts.every((hostId) => isBusy(ctx, hostId, { shardId, role: "voter" })))
+  if (
+    busyHosts === undefined ||
+    !busyHosts.every((hostId) => isAtIncomingRepairLimit(ctx, hostId, { shardId, role: "voter" }))
+  )
     return false;
   if (busyHosts.length > 0) backlog.perHost += 1;
   return true;
@@ -78,7 +81,7 @@ function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: QueuePla
 
 function openWanted(
   ctx: PlanContext,
-  pass: ShardPass,
+  pass: ShardCheckResult,
   checks: ShardChecks,
   backlog: Backlog,
 ): PlannedAction | undefined {
@@ -93,7 +96,9 @@ function openWanted(
   };
   if (ctx.repairsWeight >= max) {
     backlog.inAll += 1;
-    setStatus({ waits: [finding("wanted", reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }] });
+    setStatus({
+      waits: [createFindingNote("wanted", reason), { kind: "repairLimit", max: Math.max(max, ctx.repairsOpen) }],
+    });
     checks.noteWaiting(pass, { sinceMs, busyHosts: undefined });
     return undefined;
   }
@@ -103,7 +108,7 @@ function openWanted(
     if (busyHosts.length > 0) backlog.perHost += 1;
     setStatus({
       health: built.temporary ? status.health : "unplaceable",
-      waits: [finding("wanted", reason), ...built.waits],
+      waits: [createFindingNote("wanted", reason), ...built.waits],
       ...(!built.temporary && { lacks: built.lacks ?? [] }),
     });
     if (built.instead === undefined) checks.noteWaiting(pass, { sinceMs, busyHosts });
@@ -120,5 +125,5 @@ function openWanted(
   const { lineage, configChangeIndex: cci } = facts.membership;
   const base = { operation: built.kind, shardId, reason, steps: built.steps };
   const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
-  return commit(shardId, command, reason);
+  return buildCommitAction(shardId, command, reason);
 }

@@ -8,42 +8,48 @@
  * voter is replaced by promoting an existing non-voting member (`chooseNonVoterToPromote`).
  */
 
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
-import type { OperationKind, OperationStep, ReplicaPlace, StepKind } from "../../db/index.js";
+import type { OperationKind, OperationStep, ReplicaLocation, StepKind } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { type Eviction, isExpendable, isUnhealthy, isUnreliable, type MemberFacts } from "../member-facts.js";
+import {
+  type EvictionReason,
+  isUnhealthy,
+  isUnreliable,
+  type MemberFacts,
+  mayRemoveBeforeReplacement,
+} from "../member-facts.js";
 import {
   compareRanks,
-  crowdingOf,
+  findBrokenPlacementRule,
   type Placement,
+  type PlacementFailure,
   type PlacementRequest,
   placeReplica,
+  sharedDomainScore,
   spreadCost,
-  type Unplaced,
-  whyUnfit,
 } from "../placement/placement.js";
-import { hostsHolding, type ShardFacts, stayingHosts } from "../shard-facts.js";
-import { finding, NO_WAITS, type Wait } from "../waits.js";
-import { canTakeItsPlace } from "./bad-target.js";
-import { crashedBy } from "./crash-spread.js";
+import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
+import { createFindingNote, NO_WAITS, type Wait } from "../waits.js";
+import { canReuseOldMemberHost } from "./bad-target.js";
+import { hostsCrashedByShard } from "./crash-spread.js";
 import { retryDelayMs } from "./host-requests.js";
-import type { Built, NotBuilt, WantedOperation } from "./operation-outcome.js";
+import type { BuiltOperation, UnplacedOperation, WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
-import { guardStep } from "./quorum-guard.js";
-import { lostVoting, promotionRaisesQuorum } from "./replacement.js";
+import { checkQuorumForStep } from "./quorum-guard.js";
+import { lostVotingMembers, promotionRaisesQuorum } from "./replacement.js";
 import { restartInPlace } from "./stalled.js";
 
-export type Decision =
+export type RepairDecision =
   | { readonly wantedOperation: WantedOperation }
   /** Why a needed operation cannot be opened now. The list is empty if the shard needs no operation. */
   | { readonly waiting: readonly Wait[] };
 
-const NOTHING: Decision = { waiting: NO_WAITS };
+const NOTHING: RepairDecision = { waiting: NO_WAITS };
 
 /** Checks a shard for one kind of problem. Returns undefined if the shard does not have it, and the next check runs. */
-type Check = (ctx: PlanContext, facts: ShardFacts) => Decision | undefined;
+type Check = (ctx: PlanContext, facts: ShardFacts) => RepairDecision | undefined;
 
 /** The most urgent problem comes first. A shard has one operation at a time, so only the first finding counts. */
 const CHECKS: readonly Check[] = [
@@ -56,7 +62,7 @@ const CHECKS: readonly Check[] = [
   fixNonVoters,
 ];
 
-export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
+export function decideRepair(ctx: PlanContext, facts: ShardFacts): RepairDecision {
   for (const check of CHECKS) {
     const decision = check(ctx, facts);
     if (decision !== undefined) return decision;
@@ -68,7 +74,7 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
  * Removes a non-voting member that is lost, must leave, or has just failed. This check comes first, because the member
  * may occupy the only host that could take a new voter, and removing it risks nothing.
  */
-function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const failedId = facts.shard.failure?.replicaId;
   const stray = facts.nonVotings.find((m) => m.lost || m.eviction !== undefined || m.replicaId === failedId);
   return stray && removing(facts, stray, `non-voting member ${describe(stray)}`);
@@ -78,24 +84,24 @@ function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): Decision | u
  * Replaces a lost voter, or removes a lost witness. This check comes before `addMissingVoter`, because adding a voter
  * while a lost voter is still a member could raise the quorum (simulator invariant M9).
  */
-function replaceLostMember(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
-  const [lost] = lostVoting(facts);
+function replaceLostMember(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
+  const [lost] = lostVotingMembers(facts);
   if (lost === undefined) return undefined;
   if (lost.role === "witness") return removing(facts, lost, `lost witness ${describe(lost)}`);
   return replaceOrRemove(ctx, facts, lost, `lost ${describe(lost)}`);
 }
 
-function addMissingVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+function addMissingVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const [actual, wanted] = [facts.voters.length, facts.shard.spec.voters];
   return actual < wanted
-    ? adding(ctx, facts, { kind: "makeUp", reason: `${actual} of ${counted(wanted, "voter")}` })
+    ? adding(ctx, facts, { kind: "makeUp", reason: `${actual} of ${pluralize(wanted, "voter")}` })
     : undefined;
 }
 
 /**
  * Replaces a voter that must leave. An unhealthy voter goes before a voter on a draining host, which still works well.
  */
-function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const evicted =
     facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m)) ??
     facts.voters.find((m) => m.eviction !== undefined);
@@ -103,16 +109,16 @@ function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): Decision | un
 }
 
 /** Replaces the voter, or only removes it if the shard has more voters than its spec asks for. */
-function replaceOrRemove(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, reason: string): Decision {
+function replaceOrRemove(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, reason: string): RepairDecision {
   if (facts.voters.length > facts.shard.spec.voters) return removing(facts, oldMember, reason);
   return adding(ctx, facts, { kind: "replace", reason, oldMember });
 }
 
-function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const [actual, wanted] = [facts.voters.length, facts.shard.spec.voters];
   if (actual <= wanted) return undefined;
   const extra = extraVoter(ctx, facts);
-  return extra === undefined ? NOTHING : removing(facts, extra, `${counted(actual, "voter")}, wanted ${wanted}`);
+  return extra === undefined ? NOTHING : removing(facts, extra, `${pluralize(actual, "voter")}, wanted ${wanted}`);
 }
 
 /**
@@ -122,7 +128,7 @@ function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): Decision | undef
  * added, because adding first would make the quorum harder to reach. A live witness is removed after its replacement is
  * added.
  */
-function fixWitnesses(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+function fixWitnesses(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const { witnesses, shard } = facts;
   const [actual, wanted] = [witnesses.length, shard.spec.witnesses];
   const ours = witnesses.filter((m) => shard.dataSets.has(m.replicaId));
@@ -131,20 +137,20 @@ function fixWitnesses(ctx: PlanContext, facts: ShardFacts): Decision | undefined
   const evicted = ours.find((m) => m.eviction !== undefined);
   const extra = evicted ?? ours.at(-1);
   if (actual > wanted && extra !== undefined)
-    return removing(facts, extra, `${counted(actual, "witness", "witnesses")}, wanted ${wanted}`);
+    return removing(facts, extra, `${pluralize(actual, "witness", "witnesses")}, wanted ${wanted}`);
   if (evicted === undefined && actual >= wanted) return undefined;
   const reason =
     evicted === undefined
-      ? `${actual} of ${counted(wanted, "witness", "witnesses")}`
+      ? `${actual} of ${pluralize(wanted, "witness", "witnesses")}`
       : `leaving witness ${describe(evicted)}`;
   return adding(ctx, facts, { kind: "addWitness", reason, oldMember: evicted });
 }
 
-function fixNonVoters(ctx: PlanContext, facts: ShardFacts): Decision | undefined {
+function fixNonVoters(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const { missing, wanted } = facts.nonVoterSlots;
   const actual = facts.nonVotings.length;
   const surplus = surplusOf(facts).at(-1);
-  const what = `${counted(actual, "non-voting member")}, wanted ${wanted}`;
+  const what = `${pluralize(actual, "non-voting member")}, wanted ${wanted}`;
   // A member that the placement rules do not want is removed only after a member that they do want has been added.
   if (surplus !== undefined && (missing.length === 0 || actual > wanted)) return removing(facts, surplus, what);
   if (missing.length === 0) return undefined;
@@ -153,7 +159,7 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): Decision | undefined
 }
 
 /** Removes a non-voting member that a canceled operation left behind. This is done even while the shard is on hold. */
-export function removeLeftoverNonVoter(facts: ShardFacts): Decision {
+export function removeLeftoverNonVoter(facts: ShardFacts): RepairDecision {
   const ours = surplusOf(facts)
     .filter((m) => facts.shard.dataSets.has(m.replicaId))
     .at(-1);
@@ -170,7 +176,7 @@ function describe(m: MemberFacts): string {
 /**
  * Describes why a member must leave. It is not used for "applyOverdue", which is described by the member's `trouble`.
  */
-function evictionText(eviction: Eviction): string {
+function evictionText(eviction: EvictionReason): string {
   if (eviction === "hostFailing") return "its host keeps failing";
   return eviction === "lagging" ? "it does not catch up" : "its host is draining";
 }
@@ -187,7 +193,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
       m.live ? 1 : 0,
       isUnhealthy(m) ? 0 : 1,
       leads,
-      -crowdingOf(ctx, m.hostId, others),
+      -sharedDomainScore(ctx, m.hostId, others),
       -ctx.replicaCount(m.hostId),
       m.replicaId,
     ];
@@ -195,8 +201,8 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
   return facts.voters.toSorted((a, b) => compareRanks(rank(a), rank(b)))[0];
 }
 
-function removing(facts: ShardFacts, oldMember: MemberFacts, reason: string): Decision {
-  const refusal = guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId });
+function removing(facts: ShardFacts, oldMember: MemberFacts, reason: string): RepairDecision {
+  const refusal = checkQuorumForStep(facts, { kind: "remove", replicaId: oldMember.replicaId });
   if (refusal !== undefined) return { waiting: [{ ...refusal, blocked: { remove: oldMember.replicaId } }] };
   return { wantedOperation: { kind: "remove", reason, build: () => buildRemoval(facts, oldMember) } };
 }
@@ -207,22 +213,23 @@ interface Need {
   readonly oldMember?: MemberFacts | undefined;
 }
 
-function adding(ctx: PlanContext, facts: ShardFacts, need: Need): Decision {
+function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision {
   const { kind, reason } = need;
   const wait = checkCanAdd(ctx, facts, kind);
-  if (wait !== undefined) return { waiting: [finding("wanted", reason), wait] };
-  const build = (): Built | NotBuilt => reuseNonVoter(ctx, facts, need) ?? addOnNewHost(ctx, facts, need);
+  if (wait !== undefined) return { waiting: [createFindingNote("wanted", reason), wait] };
+  const build = (): BuiltOperation | UnplacedOperation =>
+    reuseNonVoter(ctx, facts, need) ?? addOnNewHost(ctx, facts, need);
   return { wantedOperation: { kind, reason, build } };
 }
 
 /** Returns why no member may be added now. */
 function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): Wait | undefined {
-  const refusal = guardStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
+  const refusal = checkQuorumForStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
   if (refusal !== undefined) return { ...refusal, blocked: "add" };
   // The new member would get its state from this leader.
   if (isLedByDiverged(ctx, facts)) return { kind: "divergedLeader" };
   // A shard that crashes its hosts would crash the new host as well.
-  const hostIds = crashedBy(ctx, facts);
+  const hostIds = hostsCrashedByShard(ctx, facts);
   if (hostIds.length > 0) return { kind: "crashesFollow", hostIds };
   const { failure, shardId } = facts.shard;
   if (failure === undefined) return undefined;
@@ -234,7 +241,7 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): 
 /**
  * Builds an operation that promotes an existing non-voting member, which has the data already. Undefined if none fits.
  */
-function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): Built | undefined {
+function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOperation | undefined {
   if (roleOf(need) !== "voter") return undefined;
   const { oldMember } = need;
   // If a non-voting member that the spec asks for is promoted, another one must be added afterwards. That is worth it
@@ -245,14 +252,14 @@ function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): Built |
   return reused && buildAddition(facts, need, placeOf(facts, reused));
 }
 
-function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): Built | NotBuilt {
+function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOperation | UnplacedOperation {
   const { oldMember } = need;
   const placement = chooseHost(ctx, facts, need);
   if (!("place" in placement)) return fallBackWithoutHost(ctx, facts, oldMember, placement);
   // If the only free host has just failed as a target, prefer the host of the old voter that has lost its data. Remove
   // that voter first, so that its host becomes free.
   const hasJustFailed = placement.place.hostId === facts.shard.failure?.hostId;
-  if (hasJustFailed && oldMember && canTakeItsPlace(ctx, oldMember) && canRemoveFirst(facts, oldMember))
+  if (hasJustFailed && oldMember && canReuseOldMemberHost(ctx, oldMember) && canRemoveFirst(facts, oldMember))
     return buildRemoval(facts, oldMember);
   return buildAddition(facts, need, placement.place);
 }
@@ -266,8 +273,8 @@ function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): Placement 
     role: roleOf(need),
     shardId,
     spec,
-    taken: hostsHolding(ctx, facts),
-    staying: stayingHosts(facts, oldMember),
+    taken: hostsWithReplicaOf(ctx, facts),
+    staying: remainingVoterHosts(facts, oldMember),
     limited: true,
     waitsForBetterSpread,
     isUrgent: !waitsForBetterSpread,
@@ -283,8 +290,8 @@ function fallBackWithoutHost(
   ctx: PlanContext,
   facts: ShardFacts,
   oldMember: MemberFacts | undefined,
-  unplaced: Unplaced,
-): Built | NotBuilt {
+  unplaced: PlacementFailure,
+): BuiltOperation | UnplacedOperation {
   if (unplaced.temporary || oldMember === undefined) return unplaced;
   // A restart may cure a stalled replica, but not damaged data.
   if (oldMember.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
@@ -299,12 +306,12 @@ function roleOf({ kind }: Need): Role {
   return kind === "addWitness" ? "witness" : "voter";
 }
 
-function buildAddition(facts: ShardFacts, { kind, oldMember }: Need, place: ReplicaPlace): Built {
+function buildAddition(facts: ShardFacts, { kind, oldMember }: Need, place: ReplicaLocation): BuiltOperation {
   const removesFirst = oldMember?.lost === true && promotionRaisesQuorum(facts);
-  return { kind, steps: stepsFor(kind, place, oldMember && placeOf(facts, oldMember), removesFirst) };
+  return { kind, steps: buildAdditionSteps(kind, place, oldMember && placeOf(facts, oldMember), removesFirst) };
 }
 
-function buildRemoval(facts: ShardFacts, member: MemberFacts): Built {
+function buildRemoval(facts: ShardFacts, member: MemberFacts): BuiltOperation {
   return { kind: "remove", steps: [step("remove", placeOf(facts, member))] };
 }
 
@@ -335,8 +342,8 @@ function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFa
  * return with its data.
  */
 function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts): boolean {
-  if (!isExpendable(oldMember)) return false;
-  return guardStep(facts, { kind: "remove", replicaId: oldMember.replicaId }) === undefined;
+  if (!mayRemoveBeforeReplacement(oldMember)) return false;
+  return checkQuorumForStep(facts, { kind: "remove", replicaId: oldMember.replicaId }) === undefined;
 }
 
 /** Finds a surplus non-voting member on a live host. Promoting it avoids copying the data again. */
@@ -350,10 +357,10 @@ function findReusableNonVoter(facts: ShardFacts): MemberFacts | undefined {
  * Builds the steps of an operation that adds the replica at `place`, and removes `oldMember` if it is given. A replica
  * id of 0 in `place` stands for a replica that is yet to be created.
  */
-export function stepsFor(
+export function buildAdditionSteps(
   kind: OperationKind,
-  place: ReplicaPlace,
-  oldMember?: ReplicaPlace,
+  place: ReplicaLocation,
+  oldMember?: ReplicaLocation,
   removesFirst = false,
 ): OperationStep[] {
   const kinds: StepKind[] = [kind === "addWitness" ? "addWitness" : "addNonVoting", "join", "catchUp"];
@@ -363,11 +370,11 @@ export function stepsFor(
   return steps;
 }
 
-function step(kind: StepKind, place: ReplicaPlace): OperationStep {
+function step(kind: StepKind, place: ReplicaLocation): OperationStep {
   return { kind, targets: [place], expectedLineage: 0, expectedCci: 0 };
 }
 
-function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly hostId: HostId }): ReplicaPlace {
+function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly hostId: HostId }): ReplicaLocation {
   const dataSetId = facts.shard.dataSets.get(m.replicaId) ?? "";
   return { replicaId: m.replicaId, hostId: m.hostId, dataSetId };
 }
@@ -391,7 +398,7 @@ export function chooseNonVoterToPromote(
 ): MemberFacts | undefined {
   const { spec } = facts.shard;
   if (ctx.rules(spec).groups.length > 0) return undefined;
-  const request = { spec, role: "voter", staying: stayingHosts(facts, lost) } as const;
+  const request = { spec, role: "voter", staying: remainingVoterHosts(facts, lost) } as const;
   const costOf = ({ hostId }: Placed): readonly number[] => spreadCost(ctx, request, hostId);
   const best = facts.nonVotings
     .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, request))
@@ -413,9 +420,13 @@ function isUsable(ctx: PlanContext, { shard }: ShardFacts, { hostId, replicaId, 
   return live && dataSetId !== undefined && ctx.steadyDataSet(hostId) === dataSetId && ctx.host(hostId)?.state === "Up";
 }
 
-function fitsRules(ctx: PlanContext, { hostId }: Placed, request: Parameters<typeof whyUnfit>[2]): boolean {
+function fitsRules(
+  ctx: PlanContext,
+  { hostId }: Placed,
+  request: Parameters<typeof findBrokenPlacementRule>[2],
+): boolean {
   const host = ctx.view.db.hosts.get(hostId);
   const { region } = request.spec;
   if (host === undefined || (region !== "" && host.region !== region)) return false;
-  return whyUnfit(ctx, host, request) === undefined;
+  return findBrokenPlacementRule(ctx, host, request) === undefined;
 }

@@ -7,9 +7,9 @@ import { test } from "node:test";
 import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { type Operation, type OperationKind, type ShardSpec, type StepKind, targetOf } from "../../db/index.js";
+import { type Operation, type OperationKind, type ShardSpec, type StepKind, stepTargetOf } from "../../db/index.js";
 import { waitsText } from "../wait-text.js";
-import { stepsFor } from "./repair.js";
+import { buildAdditionSteps } from "./repair.js";
 import { checkNotHalfReplaced } from "./replacement.js";
 
 function ready(spec: Partial<ShardSpec> = {}): World {
@@ -52,7 +52,11 @@ function open(world: World, kind: OperationKind, from = ""): void {
   const { voters, lineage, configChangeIndex: cci } = shardOf(world).membership;
   const [replicaId = 0] = [...voters].find(([, hostId]) => hostId === from) ?? [];
   const { hostId, dataSetId } = [...world.hosts.values()].find((h) => h.up && h.replicas.size === 0) ?? assert.fail();
-  const steps = stepsFor(kind, { replicaId: 0, hostId, dataSetId }, { replicaId, hostId: from, dataSetId: "" });
+  const steps = buildAdditionSteps(
+    kind,
+    { replicaId: 0, hostId, dataSetId },
+    { replicaId, hostId: from, dataSetId: "" },
+  );
   const at = { lineage, cci, atMs: 0 };
   assert.equal(
     world.commit({ kind: "openOperation", operation: kind, shardId: 1, reason: "", steps, ...at }).code,
@@ -96,7 +100,7 @@ test("a lost voter stays while its replacement is not live", () => {
   const world = ready();
   const [lost = ""] = followers(world);
   kill(world, lost);
-  const { hostId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  const { hostId } = stepTargetOf(reach(world, "remove"), "join") ?? assert.fail();
   world.lose = (what) => what === "request";
   kill(world, hostId);
   world.run(TIMING.suspectMs + 500);
@@ -112,7 +116,7 @@ test("a move ends when the host of its new voter stays away from NATS, and the o
   const [from = ""] = followers(world);
   open(world, "move", from);
   const operation = reach(world, "remove");
-  const { hostId } = targetOf(operation, "join") ?? assert.fail();
+  const { hostId } = stepTargetOf(operation, "join") ?? assert.fail();
   world.lose = (what) => what === "request";
   world.host(Number(hostId.slice(1))).linked = false;
   world.run(TIMING.suspectMs + 500);
@@ -134,7 +138,7 @@ test("a replacement can be canceled until the lost voter is removed", () => {
 test("a new member whose snapshot may come from a diverged leader never votes, even at the last steps", () => {
   const world = ready({ voters: 5 });
   kill(world, followers(world)[0]);
-  const { replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  const { replicaId } = stepTargetOf(reach(world, "remove"), "join") ?? assert.fail();
   const replicaIds = [shardOf(world).leader];
   const { lineage, configChangeIndex: cci } = shardOf(world).membership;
   const at = { index: 1, lineage, cci, reason: "", atMs: 1 };
@@ -196,7 +200,7 @@ for (const [name, order] of Object.entries(UNHURRIED)) {
     shardOf(world).commit += 4_000;
     world.run(30_000);
     order(world);
-    const { replicaId } = targetOf(reach(world, "catchUp"), "join") ?? assert.fail();
+    const { replicaId } = stepTargetOf(reach(world, "catchUp"), "join") ?? assert.fail();
     const lost = followers(world)[1] ?? "";
     kill(world, lost);
     assert.ok(world.runUntil(() => shardOf(world).membership.voters.has(replicaId), LONG_MS));
@@ -208,7 +212,7 @@ for (const [name, order] of Object.entries(UNHURRIED)) {
 test("a new member that is cut off after the promotion leaves as soon as its host is failing", () => {
   const world = ready();
   drain(world, followers(world)[0] ?? "");
-  const { hostId, replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  const { hostId, replicaId } = stepTargetOf(reach(world, "remove"), "join") ?? assert.fail();
   world.lose = (what) => what === "request";
   (world.hosts.get(hostId) ?? assert.fail()).isolatedMs = world.nowMs;
   world.run(TIMING.suspectMs + 500);
@@ -221,7 +225,7 @@ test("a drained voter stays if its replacement dies after the promotion", () => 
   const world = ready();
   const [old = ""] = followers(world);
   drain(world, old);
-  const { hostId, replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  const { hostId, replicaId } = stepTargetOf(reach(world, "remove"), "join") ?? assert.fail();
   world.lose = (what) => what === "request";
   kill(world, hostId);
   world.run(TIMING.suspectMs + 500);
@@ -252,7 +256,7 @@ test("a move fails if its new replica is never live long enough to be promoted",
   world.lose = (what) => what === "request";
   world.run(TIMING.suspectMs + 500);
   world.lose = () => false;
-  const { hostId } = targetOf(operation, "join") ?? assert.fail();
+  const { hostId } = stepTargetOf(operation, "join") ?? assert.fail();
   const [replica = assert.fail()] = world.replicasOn(world.host(Number(hostId.slice(1))));
   for (
     let passedMs = 0;

@@ -12,7 +12,7 @@
  * during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
  */
 import { OpError } from "../../../shared/errors.js";
-import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
+import { type MasterView, type Operation, type OperationStep, type StepKind, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
@@ -32,7 +32,8 @@ export function stepToTake(
   current: OperationStep,
 ): OperationStep | { readonly wait: Wait } {
   if (current.kind !== "promote" && current.kind !== "remove") return current;
-  const memberOf = (kind: StepKind) => facts.members.find((m) => m.replicaId === targetOf(operation, kind)?.replicaId);
+  const memberOf = (kind: StepKind) =>
+    facts.members.find((m) => m.replicaId === stepTargetOf(operation, kind)?.replicaId);
   const stepOf = (kind: StepKind) => operation.steps.find((step) => step.kind === kind);
   const [newMember, old] = [memberOf("join"), memberOf("remove")];
   if (newMember === undefined || old === undefined) return current;
@@ -73,7 +74,7 @@ function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFact
 }
 
 /** Returns the lost members that count towards the quorum size: voters, and witnesses that the masters have added. */
-export function lostVoting({ voters, witnesses, shard }: ShardFacts): readonly MemberFacts[] {
+export function lostVotingMembers({ voters, witnesses, shard }: ShardFacts): readonly MemberFacts[] {
   return [...voters, ...witnesses.filter((m) => shard.dataSets.has(m.replicaId))].filter((m) => m.lost);
 }
 
@@ -84,7 +85,7 @@ export function lostVoting({ voters, witnesses, shard }: ShardFacts): readonly M
 export function checkNotHalfReplaced(db: MasterView, operationId: number): void {
   const operation = db.operations.get(operationId);
   if (operation === undefined) return;
-  const [old, newMember] = [targetOf(operation, "remove"), targetOf(operation, "promote")];
+  const [old, newMember] = [stepTargetOf(operation, "remove"), stepTargetOf(operation, "promote")];
   const shard = db.shards.get(operation.shardId);
   if (old === undefined || newMember === undefined || shard?.confirmed === undefined) return;
   const { removed, nonVotings, voters } = shard.confirmed;

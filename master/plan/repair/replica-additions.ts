@@ -2,9 +2,9 @@
  * Summarizes the recent and open operations that add a replica, and what they show about their target hosts. Operations
  * are replicated state, so a new leading master knows them, too. The summary is built at most once per planning pass.
  */
-import type { CopyProgress } from "../../../shared/types/control.js";
+import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { type Operation, targetOf } from "../../db/index.js";
+import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { CurrentReports } from "../../detect/index.js";
 import type { PlanView } from "../types.js";
 
@@ -18,7 +18,7 @@ export interface ReplicaAddition {
 }
 
 /** A snapshot transfer in flight. */
-interface Stream extends CopyProgress {
+interface Stream extends SnapshotTransferProgress {
   readonly shardId: ShardId;
   readonly from: HostId;
   readonly to: HostId;
@@ -57,7 +57,7 @@ export class ReplicaAdditions {
     const failures = new Map<HostId, ReplicaAddition & { readonly count: number }>();
     for (const operation of [...db.history, ...db.operations.values()]) {
       const { state, shardId, createdAtMs, updatedAtMs } = operation;
-      const to = targetOf(operation, "join")?.hostId;
+      const to = stepTargetOf(operation, "join")?.hostId;
       const [ageMs, endedMs] = [wallClockMs - createdAtMs, state === "open" ? 0 : wallClockMs - updatedAtMs];
       if (to === undefined || endedMs < 0 || endedMs > failCoolMaxMs) continue;
       const copy = { operation, to, ageMs, endedMs };
@@ -78,7 +78,7 @@ export class ReplicaAdditions {
   #noteStream(current: CurrentReports, { operation, to }: ReplicaAddition): void {
     const { shardId } = operation;
     const leader = current.leaderOf(shardId);
-    const newMember = targetOf(operation, "join")?.replicaId;
+    const newMember = stepTargetOf(operation, "join")?.replicaId;
     const copy = leader?.info.progress.find(({ replicaId }) => replicaId === newMember)?.copy;
     if (leader !== undefined && copy?.sentBytes) this.streams.push({ shardId, from: leader.hostId, to, ...copy });
   }

@@ -7,24 +7,24 @@
  * outage does not stop the restore.
  *
  * The operation is a `makeUp` whose only step is `goOnAlone`, which masters of every version can store. Its reason
- * begins with the directory of the export (`PHRASES.restoreFrom`, `restoreSourceOf`).
+ * begins with the directory of the export (`STABLE_ERROR_PHRASES.restoreFrom`, `restoreSourceOf`).
  */
-import { isCopyGivenUp, PHRASES, restoreSourceOf } from "../../../shared/codec/older-peers.js";
+import { isAbandonedRestoreFailure, restoreSourceOf, STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type Command, NEW_REPLICA, type Operation } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { placeReplica } from "../placement/placement.js";
-import { hostsHolding, type ShardFacts, shardFacts } from "../shard-facts.js";
+import { hostsWithReplicaOf, type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
 import { waitsText } from "../wait-text.js";
-import { finish, whyHostLost } from "./host-requests.js";
-import { acting, type Outcome, waiting } from "./operation-outcome.js";
-import { ask } from "./operation-steps.js";
-import { lossOf } from "./survivors.js";
+import { buildFinishAction, whyHostLost } from "./host-requests.js";
+import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
+import { requestCurrentStep } from "./operation-steps.js";
+import { assessShardLoss } from "./survivors.js";
 
 /** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
-export const SOURCE = /^\/\S{1,299}$/;
+export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
 
 export interface RestoreSpec {
   readonly hostId: HostId;
@@ -37,7 +37,7 @@ export interface RestoreSpec {
 
 export interface RestoreInput {
   readonly shardId: ShardId;
-  /** Directory of the export, as hosts see it. Must match `SOURCE`. */
+  /** Directory of the export, as hosts see it. Must match `EXPORT_DIRECTORY_PATTERN`. */
   readonly from: string;
   /** The reason for the restore and who requested it, for the operation's history. */
   readonly why: string;
@@ -62,7 +62,7 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   if (before !== undefined && isRestore(before)) {
     throw new OpError("DL_ERR_OPERATION_OPEN", `operation ${before.operationId} is already restoring shard ${shardId}`);
   }
-  const loss = lossOf(ctx, shard);
+  const loss = assessShardLoss(ctx, shard);
   if (!("code" in loss)) {
     const [{ replicaId, hostId } = { replicaId: 0, hostId: "" }] = loss.survivors;
     const what = `replica ${replicaId} on ${hostId} still has data of shard ${shardId}`;
@@ -70,7 +70,7 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   }
   if (loss.allLost === undefined) throw new OpError(loss.code, loss.text);
   const facts = shardFacts(ctx, shard, shard.confirmed);
-  const taken = hostsHolding(ctx, facts);
+  const taken = hostsWithReplicaOf(ctx, facts);
   const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
   const roomy = placeReplica(ctx, request);
   const placement = "place" in roomy ? roomy : placeReplica(ctx, { ...request, mark: "none" });
@@ -86,7 +86,7 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const open: Command = {
     ...{ kind: "openOperation", operation: "makeUp", shardId, lineage, cci, atMs: view.wallClockMs },
-    reason: PHRASES.restoreFrom(from) + why,
+    reason: STABLE_ERROR_PHRASES.restoreFrom(from) + why,
     steps: steps.map((step) => ({ ...step, expectedLineage: lineage, expectedCci: cci })),
   };
   const ended = before === undefined ? [] : [endOf(before, view.wallClockMs)];
@@ -107,12 +107,12 @@ export function isRestore({ kind, steps }: Operation): boolean {
   return kind === "makeUp" && steps[0]?.kind === "goOnAlone";
 }
 
-export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: Operation): Outcome {
+export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
   const step = operation.steps[0];
   const target = step?.targets[0];
   const from = restoreSourceOf(operation.reason);
   if (step === undefined || target === undefined || from === "") {
-    return acting(finish(ctx, operation, "failed", "no export is named"), "");
+    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", "no export is named"), "");
   }
   const { replicaId, hostId } = target;
   const doing = `operation ${operation.operationId}: replica ${replicaId} on ${hostId} is restored from ${from}`;
@@ -120,25 +120,28 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "the shard was recovered in another way";
-    return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
+    return outcomeWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ...ctx.restraints);
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return outcomeWithWaits(doing, ...ctx.restraints);
   const info = ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId);
   const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined)
-    return acting(finish(ctx, operation, "failed", `${PHRASES.copyGivenUp}${lost}; restore again`), doing);
-  if (!ctx.current.has(hostId)) return waiting(doing, { kind: "targetSilent", hostId });
-  if (info !== undefined) return waiting(doing, { kind: "firstElection" });
-  const loss = lossOf(ctx, facts.shard);
+    return outcomeWithAction(
+      buildFinishAction(ctx, operation, "failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`),
+      doing,
+    );
+  if (!ctx.current.has(hostId)) return outcomeWithWaits(doing, { kind: "targetSilent", hostId });
+  if (info !== undefined) return outcomeWithWaits(doing, { kind: "firstElection" });
+  const loss = assessShardLoss(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
-    return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
+    return outcomeWithAction(buildFinishAction(ctx, operation, "canceled", "a member with data is back"), doing);
   }
-  if (loss.allLost === undefined) return waiting(doing, { kind: "lossUnproven", evidence: loss.text });
+  if (loss.allLost === undefined) return outcomeWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
   // An abandoned restore may have created its replica after all, and that host may return. Skip one lineage per
   // failure, so that the old and the new replica never share a lineage.
   const { failure } = facts.shard;
-  const skipped = failure !== undefined && isCopyGivenUp(failure.reason) ? failure.count : 0;
-  return ask({ ctx, facts, operation, doing }, hostId, replicaId, {
+  const skipped = failure !== undefined && isAbandonedRestoreFailure(failure.reason) ? failure.count : 0;
+  return requestCurrentStep({ ctx, facts, operation, doing }, hostId, replicaId, {
     ...{ kind: "restore", replicaId, from, lineage: step.expectedLineage + 1 + skipped },
   });
 }

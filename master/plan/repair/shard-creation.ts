@@ -7,24 +7,30 @@
  * that has run before: an initial member that has lost its data must not vote again under its old id.
  */
 
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { HostAction } from "../../../shared/types/control.js";
-import type { Operation, ReplicaPlace, ShardRecord } from "../../db/index.js";
+import type { Operation, ReplicaLocation, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 import { waitsText } from "../wait-text.js";
-import type { InitialMember, InitialState, Wait } from "../waits.js";
-import { advance, finish, hasAttemptExpired, requestTo, stepRequestId } from "./host-requests.js";
-import { acting, type Outcome, waiting } from "./operation-outcome.js";
+import type { InitialMember, InitialMemberState, Wait } from "../waits.js";
+import {
+  buildAdvanceAction,
+  buildFinishAction,
+  buildHostRequestAction,
+  hasAttemptExpired,
+  stepRequestId,
+} from "./host-requests.js";
+import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
 
 type Readiness =
   | { readonly ready: "running" }
-  | { readonly ready: "askable" | "waiting" | "unable"; readonly state: InitialState };
+  | { readonly ready: "askable" | "waiting" | "unable"; readonly state: InitialMemberState };
 
-export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: Operation): Outcome {
+export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: Operation): OperationOutcome {
   const leader = ctx.current.leaderOf(shard.shardId);
-  const doing = `operation ${operation.operationId} create: starting ${counted(shard.bootstrap.length, "initial member")}`;
+  const doing = `operation ${operation.operationId} create: starting ${pluralize(shard.bootstrap.length, "initial member")}`;
   const all = shard.bootstrap.map((place) => ({ place, ...readiness(ctx, shard, place, leader) }));
   const missing = all.filter((m) => m.ready !== "running");
   // These replicas run, but cannot reach the others to elect a leader.
@@ -37,20 +43,24 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
   const waits: Wait[] = members.length === 0 ? [] : [{ kind: "initialMembers", members, isHopeless: false }];
   if (shard.confirmed !== undefined && leader !== undefined && missing.every((m) => m.ready === "unable")) {
     const note = missing.length === 0 ? "all initial members run" : `started; to be replaced: ${waitsText(waits)}`;
-    return acting(finish(ctx, operation, "done", note), doing);
+    return outcomeWithAction(buildFinishAction(ctx, operation, "done", note), doing);
   }
   const askable = missing.filter((m) => m.ready === "askable");
   if (askable.length === 0) {
-    if (isHopeless(shard, members.length)) return waiting(doing, { kind: "initialMembers", members, isHopeless: true });
-    return waiting(doing, ...waits);
+    if (isHopeless(shard, members.length))
+      return outcomeWithWaits(doing, { kind: "initialMembers", members, isHopeless: true });
+    return outcomeWithWaits(doing, ...waits);
   }
   if (hasAttemptExpired(ctx, operation)) {
     const note = `not all are running yet (${waitsText(waits)}), trying again`;
-    return acting(advance(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }), doing);
+    return outcomeWithAction(
+      buildAdvanceAction(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }),
+      doing,
+    );
   }
   const actions: PlannedAction[] = [];
   for (const { place } of askable) {
-    const request = requestTo(ctx, {
+    const request = buildHostRequestAction(ctx, {
       hostId: place.hostId,
       shardId: shard.shardId,
       operationId: operation.operationId,
@@ -65,7 +75,7 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
   return { actions, doing, waiting: [...saidNo, ...waits] };
 }
 
-function createAction(shard: ShardRecord, place: ReplicaPlace): HostAction {
+function createAction(shard: ShardRecord, place: ReplicaLocation): HostAction {
   const initial = new Map(shard.bootstrap.map((p) => [p.replicaId, p.hostId]));
   const { app, settings } = shard.spec;
   return { kind: "create", replicaId: place.replicaId, app, settings, initial };
@@ -74,7 +84,7 @@ function createAction(shard: ShardRecord, place: ReplicaPlace): HostAction {
 function readiness(
   ctx: PlanContext,
   shard: ShardRecord,
-  place: ReplicaPlace,
+  place: ReplicaLocation,
   leader: LeaderClaim | undefined,
 ): Readiness {
   const record = ctx.view.db.hosts.get(place.hostId);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { type ShardLoss, shardLoss } from "../index.js";
+import { assessShardLossById, type ShardLoss } from "../index.js";
 
 const LONG_MS = 600_000;
 
@@ -15,13 +15,13 @@ function holders(world: World): number[] {
 }
 
 function lossOf(world: World): ShardLoss {
-  const found = shardLoss(world.view(), 1);
+  const found = assessShardLossById(world.view(), 1);
   if ("code" in found) throw new Error(found.text);
   return found;
 }
 
 function refusal(world: World): string {
-  const found = shardLoss(world.view(), 1);
+  const found = assessShardLossById(world.view(), 1);
   return "code" in found ? `${found.code} ${found.text}` : "";
 }
 

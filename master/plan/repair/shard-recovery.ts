@@ -6,50 +6,64 @@
  * member is known to run. A paused scheduler, a hold or a large outage does not stop a recovery, because recovery is
  * meant for those situations. Only host reports complete the recovery, so a new leading master can continue it.
  */
-import type { Operation, ReplicaPlace } from "../../db/index.js";
+import type { Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
-import { finish } from "./host-requests.js";
-import { acting, type Outcome, waiting } from "./operation-outcome.js";
-import { ask } from "./operation-steps.js";
-import { holdsMore, lossOf, type ShardLoss } from "./survivors.js";
+import { buildFinishAction } from "./host-requests.js";
+import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
+import { requestCurrentStep } from "./operation-steps.js";
+import { assessShardLoss, hasMoreCompleteLog, type ShardLoss } from "./survivors.js";
 
-export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: Operation): Outcome {
+export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
   const step = operation.steps[0];
   const survivor = step?.targets[0];
-  if (step === undefined || survivor === undefined) return acting(finish(ctx, operation, "failed", "no survivor"), "");
+  if (step === undefined || survivor === undefined)
+    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", "no survivor"), "");
   const { replicaId, hostId } = survivor;
   const doing = `operation ${operation.operationId} recover: replica ${replicaId} on ${hostId} continues alone`;
   const { lineage, voters } = facts.membership;
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "another survivor was chosen by hand";
-    return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
+    return outcomeWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ...ctx.restraints);
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return outcomeWithWaits(doing, ...ctx.restraints);
   const info = ctx.current.has(hostId) ? ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
-  if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, { kind: "firstElection" });
-  const loss = lossOf(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
+  if (info?.fault === "" && info.lineage > step.expectedLineage)
+    return outcomeWithWaits(doing, { kind: "firstElection" });
+  const loss = assessShardLoss(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
     return loss.over
-      ? acting(finish(ctx, operation, "canceled", loss.text), doing)
-      : waiting(doing, { kind: "lossUnproven", evidence: loss.text });
+      ? outcomeWithAction(buildFinishAction(ctx, operation, "canceled", loss.text), doing)
+      : outcomeWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
   }
   return order({ ctx, facts, operation, doing }, survivor, loss);
 }
 
-function order(running: Parameters<typeof ask>[0], survivor: ReplicaPlace, loss: ShardLoss): Outcome {
+function order(
+  running: Parameters<typeof requestCurrentStep>[0],
+  survivor: ReplicaLocation,
+  loss: ShardLoss,
+): OperationOutcome {
   const { ctx, operation, doing } = running;
   const { replicaId, hostId } = survivor;
   const chosen = loss.survivors.find((s) => s.replicaId === replicaId);
   const [best] = loss.survivors;
   if (chosen === undefined || best === undefined) {
-    return acting(finish(ctx, operation, "failed", `replica ${replicaId} is lost too: choose again`), doing);
+    return outcomeWithAction(
+      buildFinishAction(ctx, operation, "failed", `replica ${replicaId} is lost too: choose again`),
+      doing,
+    );
   }
-  if (holdsMore(best, chosen)) {
+  if (hasMoreCompleteLog(best, chosen)) {
     const note = `replica ${best.replicaId} on ${best.hostId} holds more now: choose again`;
-    return acting(finish(ctx, operation, "failed", note), doing);
+    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", note), doing);
   }
   const { lineage } = loss.membership;
-  return ask(running, hostId, replicaId, { kind: "goOnAlone", replicaId, lineage, logEnd: chosen.logEnd });
+  return requestCurrentStep(running, hostId, replicaId, {
+    kind: "goOnAlone",
+    replicaId,
+    lineage,
+    logEnd: chosen.logEnd,
+  });
 }

@@ -27,7 +27,7 @@ export function isLeaderStalled({ leader }: ShardFacts): boolean {
 }
 
 /** Returns one line for each member that does not apply entries in time or has damaged data. */
-export function troubleLines(facts: ShardFacts | undefined): string[] {
+export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
   return (facts?.members ?? []).flatMap(({ replicaId, hostId, trouble }) =>
     trouble === undefined ? [] : [`replica ${replicaId} on ${hostId} is ${troubleText(trouble)}`],
   );
@@ -37,7 +37,7 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
  * Returns a wait that tells the operator after how long a stalled or slow member will be replaced. The result is empty
  * if there is no such member, or if it is already being replaced.
  */
-export function graceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
+export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
     ({ trouble, eviction }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && eviction === undefined,
   );

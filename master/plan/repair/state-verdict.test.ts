@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/kit/fast-check.js";
-import { judge, type StateAnswer } from "../index.js";
+import { compareStateHashes, type ReplicaStateHash } from "../index.js";
 
 /** "aab-" are the hashes of the voters, with "-" for none. Letters after "/" are those of non-voting members. */
-function answers(text: string): StateAnswer[] {
+function answers(text: string): ReplicaStateHash[] {
   const [voters = "", readers = ""] = text.split("/");
-  const of = (part: string, votes: boolean, from: number): StateAnswer[] =>
+  const of = (part: string, votes: boolean, from: number): ReplicaStateHash[] =>
     [...part].map((hash, i) => {
       const has = hash !== "-";
       return { replicaId: from + i, votes, hash: has ? hash : undefined, why: has ? "" : "silent" };
@@ -38,7 +38,7 @@ const CASES: readonly (readonly [string, string, readonly number[]])[] = [
 
 for (const [text, kind, replicaIds] of CASES) {
   test(`states ${text}: ${kind}`, () => {
-    const verdict = judge(answers(text));
+    const verdict = compareStateHashes(answers(text));
     assert.deepEqual([verdict.kind, verdict.replicaIds], [kind, replicaIds], verdict.text);
   });
 }
@@ -48,7 +48,7 @@ test("diverged replicas are a strict minority of the voters, and of all that rep
   fc.assert(
     fc.property(some, some, (voters, readers) => {
       const all = answers(`${voters.join("")}/${readers.join("")}`);
-      const { replicaIds } = judge(all);
+      const { replicaIds } = compareStateHashes(all);
       const votes = replicaIds.filter((id) => all.find((a) => a.replicaId === id)?.votes).length;
       assert.ok(replicaIds.length === 0 || 2 * votes < voters.length);
       assert.ok(replicaIds.length === 0 || 2 * replicaIds.length < all.filter((a) => a.hash !== undefined).length);

@@ -8,7 +8,7 @@
 import type { ReplicaId } from "../../../shared/types/ids.js";
 
 /** The state hash that one member with data has returned in a scrub. */
-export interface StateAnswer {
+export interface ReplicaStateHash {
   readonly replicaId: ReplicaId;
   readonly votes: boolean;
   /** Undefined if the member has no hash to compare. `why` then gives the reason. */
@@ -16,14 +16,14 @@ export interface StateAnswer {
   readonly why: string;
 }
 
-export interface Verdict {
+export interface StateHashVerdict {
   readonly kind: "equal" | "unchecked" | "diverged" | "poisoned";
   /** The replicas that differ from the majority. Empty unless `kind` is "diverged". */
   readonly replicaIds: readonly ReplicaId[];
   readonly text: string;
 }
 
-export function judge(answers: readonly StateAnswer[]): Verdict {
+export function compareStateHashes(answers: readonly ReplicaStateHash[]): StateHashVerdict {
   const hashed = answers.filter((a) => a.hash !== undefined);
   const absent = answers.filter((a) => a.hash === undefined).map((a) => `replica ${a.replicaId}: ${a.why}`);
   if (hashed.length < 2) {
@@ -44,17 +44,17 @@ export function judge(answers: readonly StateAnswer[]): Verdict {
 }
 
 /** Groups the answers by hash. The group with the most voters comes first. */
-function groupsOf(answers: readonly StateAnswer[]): StateAnswer[][] {
-  const groups = new Map<string, StateAnswer[]>();
+function groupsOf(answers: readonly ReplicaStateHash[]): ReplicaStateHash[][] {
+  const groups = new Map<string, ReplicaStateHash[]>();
   for (const answer of answers) {
     const group = groups.get(answer.hash ?? "") ?? [];
     group.push(answer);
     groups.set(answer.hash ?? "", group);
   }
-  const votes = (group: readonly StateAnswer[]): number => group.filter((a) => a.votes).length;
+  const votes = (group: readonly ReplicaStateHash[]): number => group.filter((a) => a.votes).length;
   return [...groups.values()].sort((a, b) => votes(b) - votes(a) || b.length - a.length);
 }
 
-function idsOf(group: readonly StateAnswer[]): ReplicaId[] {
+function idsOf(group: readonly ReplicaStateHash[]): ReplicaId[] {
   return group.map((a) => a.replicaId);
 }

@@ -21,7 +21,7 @@ import { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
-import { answeredReplica, isFollowed } from "../verdict.js";
+import { isFollowedByReportingVoter, replicaFromApiProbe } from "../verdict.js";
 
 /** A member whose data is available. */
 export interface Survivor {
@@ -63,7 +63,7 @@ export interface ShardLoss {
  * Why no recovery can start. If `over` is true, a recovery is unnecessary or impossible. Otherwise the state is not
  * known yet.
  */
-export interface NoLoss {
+export interface RecoveryRefusal {
   readonly code: ErrorCode;
   readonly text: string;
   readonly over: boolean;
@@ -88,18 +88,18 @@ export function silentMemberHosts({ db, detector, reports }: PlanView, shardId: 
  * Determines the survivors and the lost members of a shard without a quorum, or returns why no recovery can start.
  * `givenUp` contains the hosts that the operator abandons even if they still run.
  */
-export function shardLoss(view: PlanView, shardId: ShardId, givenUp = NOBODY): ShardLoss | NoLoss {
+export function assessShardLossById(view: PlanView, shardId: ShardId, givenUp = NOBODY): ShardLoss | RecoveryRefusal {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone) {
     return { code: "DL_ERR_SHARD_NOT_FOUND", text: `shard ${shardId} is not known, or deleted`, over: true };
   }
-  return lossOf(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
+  return assessShardLoss(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
 }
 
-export function lossOf(ctx: PlanContext, shard: ShardRecord, givenUp = NOBODY): ShardLoss | NoLoss {
+export function assessShardLoss(ctx: PlanContext, shard: ShardRecord, givenUp = NOBODY): ShardLoss | RecoveryRefusal {
   const { shardId, spec } = shard;
   const membership = newestMembership(ctx, shard);
-  const no = (text: string, over = false): NoLoss => {
+  const no = (text: string, over = false): RecoveryRefusal => {
     return { code: over ? "DL_ERR_REJECTED" : "DL_ERR_SHARD_NOT_READY", text: `shard ${shardId}: ${text}`, over };
   };
   if (membership === undefined) return no("it never had a leader: delete it and create it again", true);
@@ -148,7 +148,7 @@ function compareSurvivors(a: Survivor, b: Survivor): number {
 }
 
 /** True if `a` has entries that `b` does not have. */
-export function holdsMore({ logEnd: a }: Survivor, { logEnd: b }: Survivor): boolean {
+export function hasMoreCompleteLog({ logEnd: a }: Survivor, { logEnd: b }: Survivor): boolean {
   return a.term > b.term || (a.term === b.term && a.index > b.index);
 }
 
@@ -224,8 +224,8 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
   const found = (text: string, runs: boolean): MemberStatus => {
     return { ...status, lost: { ...lost, why: `${lost.why}, ${text}`, runs } };
   };
-  if (answeredReplica(ctx, shard, member) !== undefined) return found("but it answers, and runs the replica", true);
-  if (isFollowed(ctx, shard, member)) return found("but the replica leads a member that reports", true);
+  if (replicaFromApiProbe(ctx, shard, member) !== undefined) return found("but it answers, and runs the replica", true);
+  if (isFollowedByReportingVoter(ctx, shard, member)) return found("but the replica leads a member that reports", true);
   if (apiProbe.kind === "answered") return found("and answers that it does not run the replica with its data", false);
   if (apiProbe.kind === "unanswered")
     return found(`and does not answer (${apiProbe.why})${contactText(ctx, member)}`, false);

@@ -10,27 +10,34 @@
  * The policy keeps no memory, so a new leading master makes the same decisions.
  */
 
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
-import { growthOf, type HostRecord, type KeyspaceRecord, type ShardSpec, slotsOf } from "../../db/index.js";
+import {
+  growthSettingsOf,
+  type HostRecord,
+  type KeyspaceRecord,
+  type ShardSpec,
+  slotRangesOfKeyspace,
+} from "../../db/index.js";
 import { HOST_STATES } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { whyUnfit } from "../placement/placement.js";
-import { fits } from "../placement/placement-rules.js";
+import { findBrokenPlacementRule } from "../placement/placement.js";
+import { matchesHostFilters } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
-import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightOf, weightText } from "./pause.js";
+import { expectedPauseMs, PAUSE_MS_MAX, pauseText, splitWeightOf, splitWeightText } from "./pause.js";
 
 /**
- * The weight (a size in bytes, see `weightOf` in pause.ts) at which a shard is split automatically. A reported size may
- * be too low by a quarter, so this value ensures that the split happens before the shard reaches 64 MiB.
+ * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. A reported
+ * size may be too low by a quarter, so this value ensures that the split happens before the shard reaches 64 MiB.
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
- * Operators are warned about shards of at least this weight (see `weightOf` in pause.ts). `--shards auto` splits shards
- * before that. At nearly twice this weight, a split pauses the shard for so long that it needs the operator's consent.
+ * Operators are warned about shards of at least this weight (see `splitWeightOf` in pause.ts). `--shards auto` splits
+ * shards before that. At nearly twice this weight, a split pauses the shard for so long that it needs the operator's
+ * consent.
  */
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
@@ -89,7 +96,7 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
 export function countOversized(view: PlanView): number {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return [...view.db.keyspaces.values()]
-    .filter((one) => growthOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
+    .filter((one) => growthSettingsOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
     .flatMap((keyspace) =>
       forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(({ obstacle }) => obstacle?.kind === "oversized"),
     ).length;
@@ -124,9 +131,14 @@ export function largeShards(view: PlanView): { readonly count: number; readonly 
 }
 
 function partsOf(ctx: PlanContext, keyspace: KeyspaceRecord): Part[] {
-  return slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
+  return slotRangesOfKeyspace(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
     const load = ctx.current.leaderOf(shardId)?.info.load;
-    return { shardId, slots: lastSlot - firstSlot + 1, load, weight: weightOf(load, storageOf(keyspace.spec.app)) };
+    return {
+      shardId,
+      slots: lastSlot - firstSlot + 1,
+      load,
+      weight: splitWeightOf(load, storageOf(keyspace.spec.app)),
+    };
   });
 }
 
@@ -137,7 +149,7 @@ function forSize(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Par
   large.sort((a, b) => b.weight - a.weight);
   const byDensity = [...parts].sort((a, b) => densityOf(a) - densityOf(b));
   return large.map((part) => {
-    const reason = `shard ${part.shardId} has grown to ${weightText(part.load, storageOf(keyspace.spec.app))}`;
+    const reason = `shard ${part.shardId} has grown to ${splitWeightText(part.load, storageOf(keyspace.spec.app))}`;
     return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, keyspace, part) };
   });
 }
@@ -171,7 +183,7 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
   });
   const early = lasting.length > parts.length ? undefined : ({ kind: "newHost", calmMs } as const);
   const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : ({ kind: "window" } as const);
-  const reason = `there are ${hosts.length} hosts for ${counted(parts.length, "shard")}`;
+  const reason = `there are ${hosts.length} hosts for ${pluralize(parts.length, "shard")}`;
   // Ranges that are as equal as possible can still differ by one slot, so those count as the widest too.
   const widest = Math.max(...parts.map(({ slots }) => slots)) - 1;
   return parts
@@ -189,9 +201,9 @@ function hostsFor(ctx: PlanContext, spec: ShardSpec): HostRecord[] {
   const { leader = [] } = ctx.rules(spec);
   const able = ctx.hosts.filter((host) => {
     if (!host.admitted || ctx.steadyDataSet(host.hostId) === undefined || !host.apps.includes(spec.app)) return false;
-    return whyUnfit(ctx, host, { spec, role: "voter", staying: [] }) === undefined;
+    return findBrokenPlacementRule(ctx, host, { spec, role: "voter", staying: [] }) === undefined;
   });
-  const preferred = able.filter((host) => fits(host, leader));
+  const preferred = able.filter((host) => matchesHostFilters(host, leader));
   return preferred.length > 0 ? preferred : able;
 }
 

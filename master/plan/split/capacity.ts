@@ -53,7 +53,8 @@ export function whyNoCapacity(
   const reported =
     DISK.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
   // Two splits must not count on the same free space.
-  const freeBytes = reported - (splitOn(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK));
+  const freeBytes =
+    reported - (splitPreparingOnHost(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK));
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, copiedBytes = 0 } = parent ?? {};
   // For an on-disk shard, `sizeBytes` already includes `workBytes`.
   const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
@@ -76,7 +77,7 @@ export function whyNoCapacity(
 }
 
 /** Returns the split whose children the host is currently creating, if there is one. */
-export function splitOn({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
+export function splitPreparingOnHost({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
   return openSplits(view.db).find(
     ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
   );

@@ -1,11 +1,11 @@
 /** Begins the splits that keyspaces need to reach their wanted number of shards. A keyspace has one split at a time. */
 import { backoffMs } from "../../../shared/backoff.js";
-import { counted } from "../../../shared/text/count.js";
+import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
-import { growthOf, type KeyspaceRecord, openSplits, slotsOf } from "../../db/index.js";
+import { growthSettingsOf, type KeyspaceRecord, openSplits, slotRangesOfKeyspace } from "../../db/index.js";
 import { PlanContext } from "../context.js";
-import { commit } from "../repair/host-requests.js";
+import { buildCommitAction } from "../repair/host-requests.js";
 import type { PlannedAction, PlanView } from "../types.js";
 import { waitText } from "../wait-text.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
@@ -13,15 +13,15 @@ import { autoSplit } from "./auto-shards.js";
 import { expectedPauseMs, secondsText } from "./pause.js";
 import {
   keyspaceObstacle,
-  longPause,
+  longPauseObstacle,
+  longPauseText,
   type PlannedSplit,
-  pauseObjection,
   planSplit,
   planSplitOrThrow,
   type RequestedSplit,
   refusalOf,
+  type SplitCandidate,
   type SplitRefusal,
-  type SplitWish,
 } from "./split-request.js";
 
 /** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
@@ -49,7 +49,8 @@ export function growKeyspaces(ctx: PlanContext): GrowthPlan {
     if (next === undefined) continue;
     if ("kind" in next) waits.push(next);
     // Only one split begins per pass, so that the next pass knows which hosts are busy with it.
-    else if (actions.length === 0) actions.push(commit(next.command.shardId, next.command, next.command.reason));
+    else if (actions.length === 0)
+      actions.push(buildCommitAction(next.command.shardId, next.command, next.command.reason));
   }
   return { actions, waits };
 }
@@ -66,7 +67,7 @@ export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string 
 }
 
 /** Plans an operator's request to split one shard in half. Throws an OpError if the split cannot begin. */
-export function planRequestedSplit(view: PlanView, wish: SplitWish): RequestedSplit {
+export function planRequestedSplit(view: PlanView, wish: SplitCandidate): RequestedSplit {
   return planSplitOrThrow(contextOf(view), wish);
 }
 
@@ -96,12 +97,12 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
   if (longest === undefined)
-    return { obstacle, lines: [`keyspace ${name} stays at ${counted(wanted, "shard")}`], against: "" };
+    return { obstacle, lines: [`keyspace ${name} stays at ${pluralize(wanted, "shard")}`], against: "" };
   const lines = [
-    `keyspace ${name} grows from ${ranges.length} to ${counted(wanted, "shard")}, by one split at a time`,
+    `keyspace ${name} grows from ${ranges.length} to ${pluralize(wanted, "shard")}, by one split at a time`,
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
   ];
-  return { obstacle, lines, against: pauseObjection(longest.shardId, longest.pauseMs) };
+  return { obstacle, lines, against: longPauseText(longest.shardId, longest.pauseMs) };
 }
 
 function contextOf(view: PlanView): PlanContext {
@@ -109,7 +110,7 @@ function contextOf(view: PlanView): PlanContext {
 }
 
 function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | GrowthWait | undefined {
-  const { wanted, allowsPause, failures, failedAtMs } = growthOf(keyspace);
+  const { wanted, allowsPause, failures, failedAtMs } = growthSettingsOf(keyspace);
   const wishes = wanted === "auto" ? autoWishes(ctx, keyspace) : countWishes(keyspace, wanted);
   if ("kind" in wishes) return wishes;
   const [first] = wishes;
@@ -132,21 +133,21 @@ function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | G
       continue;
     }
     const obstacle =
-      planned.cautions[0] ?? (allowsPause ? undefined : longPause(wish.shardId, planned.expectedPauseMs));
+      planned.cautions[0] ?? (allowsPause ? undefined : longPauseObstacle(wish.shardId, planned.expectedPauseMs));
     if (obstacle === undefined) return planned;
     why ??= obstacle;
   }
   return why && waits(why);
 }
 
-function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitWish[] | GrowthWait {
+function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | GrowthWait {
   const next = autoSplit(ctx, keyspace);
   if (next === undefined || "kind" in next) return next ?? [];
   return [{ keyspace, ...next }];
 }
 
-function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
-  const reason = `it has ${keyspace.ranges.length} of ${counted(wanted, "shard")}`;
+function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitCandidate[] {
+  const reason = `it has ${keyspace.ranges.length} of ${pluralize(wanted, "shard")}`;
   return sharesOf(keyspace, wanted).map(({ shardId }) => ({ keyspace, shardId, toward: wanted, reason }));
 }
 
@@ -156,7 +157,7 @@ function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitWish[] {
  */
 function sharesOf(keyspace: KeyspaceRecord, wanted: number): Share[] {
   if (wanted <= keyspace.ranges.length) return [];
-  const shares = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]): Share => {
+  const shares = slotRangesOfKeyspace(keyspace).map(([shardId, { firstSlot, lastSlot }]): Share => {
     return { shardId, slots: lastSlot - firstSlot + 1, pieces: 1 };
   });
   for (let count = shares.length; count < wanted; count++) {

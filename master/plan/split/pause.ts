@@ -25,13 +25,13 @@ const BUSY_FACTOR = 2.5;
  * Returns the weight of a shard: its size in bytes for the purpose of splitting. A shard with many small items weighs
  * more than its size, because it takes as long to split as a larger shard.
  */
-export function weightOf(load: ShardLoad | undefined, storage: ObjectStorage): number {
+export function splitWeightOf(load: ShardLoad | undefined, storage: ObjectStorage): number {
   return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
 }
 
 export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
-  return FIXED_MS + Math.ceil((weightOf(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
+  return FIXED_MS + Math.ceil((splitWeightOf(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
 }
 
 /**
@@ -44,9 +44,9 @@ export function pauseText(expectedMs: number): string {
 }
 
 /** Describes a shard by its size or by its number of items, whichever determines its weight. */
-export function weightText(load: ShardLoad | undefined, storage: ObjectStorage): string {
+export function splitWeightText(load: ShardLoad | undefined, storage: ObjectStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
-  return weightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
+  return splitWeightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
 }
 
 export function secondsText(ms: number): string {

@@ -8,20 +8,20 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { storageOf } from "../../../shared/types/storage.js";
 import {
   type Command,
-  growthOf,
+  growthSettingsOf,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   openSplits,
   type SlotBounds,
-  slotsOf,
+  slotRangesOfKeyspace,
   supports,
 } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { passShard } from "../shard-rules.js";
+import { applyShardRules } from "../shard-rules.js";
 import { splitObstacleText } from "../wait-text.js";
 import type { SplitObstacle } from "../waits.js";
-import { splitOn, whyNoCapacity } from "./capacity.js";
-import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightText } from "./pause.js";
+import { splitPreparingOnHost, whyNoCapacity } from "./capacity.js";
+import { expectedPauseMs, PAUSE_MS_MAX, pauseText, splitWeightText } from "./pause.js";
 
 /**
  * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
@@ -30,7 +30,7 @@ import { expectedPauseMs, PAUSE_MS_MAX, pauseText, weightText } from "./pause.js
 const PAUSE_SLACK_MS = 10_000;
 const PAUSES_MAX = 4;
 
-export interface SplitWish {
+export interface SplitCandidate {
   readonly keyspace: KeyspaceRecord;
   readonly shardId: ShardId;
   /** The number of shards that the keyspace is growing to. Without it the shard is halved. */
@@ -72,11 +72,11 @@ export function keyspaceObstacle(
   return other && { kind: "noObjects", app: other.info.app };
 }
 
-export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | SplitObstacle {
+export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit | SplitObstacle {
   const { keyspace, shardId, reason } = wish;
   const { db, wallClockMs: atMs } = ctx.view;
   const shard = db.shards.get(shardId);
-  const [, slots] = slotsOf(keyspace).find(([id]) => id === shardId) ?? [];
+  const [, slots] = slotRangesOfKeyspace(keyspace).find(([id]) => id === shardId) ?? [];
   if (shard?.confirmed === undefined || slots === undefined) return { kind: "creating", shardId };
   const obstacle = keyspaceObstacle(ctx, keyspace) ?? whyNotNow(ctx, keyspace);
   if (obstacle !== undefined) return obstacle;
@@ -84,7 +84,7 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | Spl
   const hold = ctx.holdOf(shard);
   if (hold !== undefined) return { kind: "held", shardId, hold };
   if (shard.operationId !== 0) return { kind: "changing", shardId, operationId: shard.operationId };
-  const { status, facts } = passShard(ctx, shard);
+  const { status, facts } = applyShardRules(ctx, shard);
   const leader = facts?.leader?.info;
   if (status.health !== "healthy" || leader?.split?.phase !== "open") {
     return { kind: "unhealthy", shardId, health: status.health, doing: status.doing, waits: status.waits };
@@ -94,13 +94,13 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | Spl
   for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
     const lack = whyNoCapacity(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return { kind: "noRoom", shardId, hostId, evidence: lack };
-    const other = splitOn(ctx, hostId)?.shardId;
+    const other = splitPreparingOnHost(ctx, hostId)?.shardId;
     if (other !== undefined) cautions.push({ kind: "hostSplitting", hostId, shardId: other });
     const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
     if (resource !== undefined) cautions.push({ kind: "lowRoom", shardId, hostId, resource });
   }
   const pauseMs = expectedPauseMs(leader.load, storage);
-  const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthOf(keyspace).failures > 0 ? 2 : 1);
+  const pauseMaxMs = (PAUSE_SLACK_MS + PAUSES_MAX * pauseMs) * (growthSettingsOf(keyspace).failures > 0 ? 2 : 1);
   const atSlot = cutSlot(slots, wish.toward);
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const afterSplitId = leader.split.splitId;
@@ -110,14 +110,14 @@ export function planSplit(ctx: PlanContext, wish: SplitWish): PlannedSplit | Spl
     expectedPauseMs: pauseMs,
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
-      `it has ${weightText(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
+      `it has ${splitWeightText(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
     ],
     cautions,
   };
 }
 
 /** Like `planSplit`, but throws the obstacle. */
-export function planSplitOrThrow(ctx: PlanContext, wish: SplitWish): RequestedSplit {
+export function planSplitOrThrow(ctx: PlanContext, wish: SplitCandidate): RequestedSplit {
   const planned = planSplit(ctx, wish);
   if ("kind" in planned) {
     const { code, text } = refusalOf(planned);
@@ -125,7 +125,7 @@ export function planSplitOrThrow(ctx: PlanContext, wish: SplitWish): RequestedSp
   }
   const { command, expectedPauseMs, lines, cautions } = planned;
   const warnings = cautions.map((caution) => `warning: ${splitObstacleText(caution)}`);
-  const against = pauseObjection(wish.shardId, expectedPauseMs);
+  const against = longPauseText(wish.shardId, expectedPauseMs);
   return { command, expectedPauseMs, lines: [...lines, ...warnings], warnings, against };
 }
 
@@ -141,12 +141,12 @@ function codeOf(obstacle: SplitObstacle): ErrorCode {
 }
 
 /** Returns the obstacle for a pause that is so long that an operator must consent; undefined for a shorter pause. */
-export function longPause(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
+export function longPauseObstacle(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
   return pauseMs <= PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
 }
 
-export function pauseObjection(shardId: ShardId, pauseMs: number): string {
-  const obstacle = longPause(shardId, pauseMs);
+export function longPauseText(shardId: ShardId, pauseMs: number): string {
+  const obstacle = longPauseObstacle(shardId, pauseMs);
   return obstacle === undefined ? "" : splitObstacleText(obstacle);
 }
 

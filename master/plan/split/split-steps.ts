@@ -11,10 +11,10 @@
 import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import {
+  findRetiringSplit,
   isSplitOpen,
   type MasterView,
   type Operation,
-  retirementOf,
   type ShardRecord,
   type SplitChild,
   type SplitRecord,
@@ -24,9 +24,9 @@ import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import { fits } from "../placement/placement-rules.js";
-import { advance, commit, finish } from "../repair/host-requests.js";
-import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
+import { matchesHostFilters } from "../placement/placement-rules.js";
+import { buildAdvanceAction, buildCommitAction, buildFinishAction } from "../repair/host-requests.js";
+import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "../repair/operation-outcome.js";
 import { STEP_TEXTS } from "../repair/operation-steps.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
@@ -67,7 +67,7 @@ export function continueSplit(
   ctx: PlanContext,
   shard: ShardRecord,
   facts: ShardFacts | undefined,
-): Outcome | undefined {
+): OperationOutcome | undefined {
   const { db } = ctx.view;
   const leader = ctx.current.leaderOf(shard.shardId);
   if (!isInSplit(ctx, shard.shardId, leader)) return undefined;
@@ -91,7 +91,7 @@ export function continueSplit(
   }
   // The split is taking too long to finish. End its operation, which would keep the parent from being repaired. The
   // remaining requests are still repeated without an operation.
-  const ended = finish(
+  const ended = buildFinishAction(
     ctx,
     operation,
     "done",
@@ -100,7 +100,7 @@ export function continueSplit(
   return { ...outcome, actions: [...outcome.actions, ended] };
 }
 
-function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
+function prepare(running: Running, facts: ShardFacts | undefined): OperationOutcome {
   const { ctx, shard, split, operation, doing } = running;
   const { shardId, splitId, pauseMaxMs } = split;
   // If the shards report that the split was published, record that instead of aborting. Masters that were restored from
@@ -119,10 +119,17 @@ function prepare(running: Running, facts: ShardFacts | undefined): Outcome {
       ? `timed out after ${limitMs} ms ${waitsText(outcome.waiting)} (check the load and the logs of its hosts)`
       : undefined);
   if (why === undefined) return outcome;
-  return acting(finish(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`), doing);
+  return outcomeWithAction(
+    buildFinishAction(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`),
+    doing,
+  );
 }
 
-function whyAbort({ ctx, split }: Running, facts: ShardFacts | undefined, { actions }: Outcome): string | undefined {
+function whyAbort(
+  { ctx, split }: Running,
+  facts: ShardFacts | undefined,
+  { actions }: OperationOutcome,
+): string | undefined {
   const unfit = facts?.members.find(({ lost }) => lost);
   if (unfit !== undefined)
     return `replica ${unfit.replicaId} on ${unfit.hostId} is ${unfit.condition}, and its repair comes first`;
@@ -135,7 +142,7 @@ function whyAbort({ ctx, split }: Running, facts: ShardFacts | undefined, { acti
   return refusal?.code === "DL_ERR_INVALID_OPERATION" ? refusal.detail : undefined;
 }
 
-function freeze({ ctx, shard, split, doing }: Running): Outcome {
+function freeze({ ctx, shard, split, doing }: Running): OperationOutcome {
   const { shardId, splitId } = split;
   const request = splitRequest(ctx, shard, { kind: "freeze", splitId });
   const kind = hasReported(ctx, shardId, splitId, "draining") ? "messages" : "freeze";
@@ -147,7 +154,7 @@ function freeze({ ctx, shard, split, doing }: Running): Outcome {
  * voting member. A member that was missing at the publication would have to be replaced, and until then the child could
  * not survive a failure that its parent would survive.
  */
-function createChildren(running: Running): Outcome {
+function createChildren(running: Running): OperationOutcome {
   const { ctx, split, operation, doing } = running;
   const missing = missingReplicas(ctx, split);
   const hostIds = new Set(missing.map(({ place }) => place.hostId));
@@ -166,7 +173,8 @@ function createChildren(running: Running): Outcome {
       ? { kind: "leader", shardId: leaderless?.shardId }
       : { kind: "replica", shardId: first.shardId, replicaId: first.place.replicaId, hostId: first.place.hostId };
   const note = STEP_TEXTS.createChildren;
-  const next = operation.step === 0 ? advance(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
+  const next =
+    operation.step === 0 ? buildAdvanceAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
   return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", awaits });
 }
 
@@ -219,21 +227,29 @@ function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   const { leader = [] } = ctx.rules(shard.spec);
   const others = voters.filter((hostId) => {
     const record = ctx.view.db.hosts.get(hostId);
-    return hostId !== own && record !== undefined && fits(record, leader) && ctx.evacuationReason(hostId) === undefined;
+    return (
+      hostId !== own &&
+      record !== undefined &&
+      matchesHostFilters(record, leader) &&
+      ctx.evacuationReason(hostId) === undefined
+    );
   });
   return [own, others.sort((a, b) => ctx.leaderCount(a) - ctx.leaderCount(b))[0] ?? own];
 }
 
-function publish({ ctx, split: { shardId, splitId }, doing }: Running): Outcome {
+function publish({ ctx, split: { shardId, splitId }, doing }: Running): OperationOutcome {
   const command = { kind: "publishSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
-  return acting(commit(shardId, command, "both new shards have their members and a leader"), doing);
+  return outcomeWithAction(
+    buildCommitAction(shardId, command, "both new shards have their members and a leader"),
+    doing,
+  );
 }
 
 /**
  * Finishes a published split: retires the parent, and waits until both children have thawed. The requests to thaw are
  * sent by `reconcileSplit`, when the planner checks each child.
  */
-function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): Outcome {
+function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): OperationOutcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
     return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
   }
@@ -241,14 +257,14 @@ function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, d
   const frozen = split.children.find((child) => isThere(child) && !hasThawed(ctx, child.shardId, split.splitId));
   return frozen === undefined
     ? end(ctx, split, doing)
-    : waiting(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
+    : outcomeWithWaits(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
 }
 
 /**
  * Thaws the parent after an aborted split. The thaw is needed even if the shard was never seen frozen, because it makes
  * the shard refuse a freeze request that is still in flight.
  */
-function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome {
+function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): OperationOutcome {
   const { splitId } = split;
   const doing = `operation ${splitId} split was aborted: thawing the shard`;
   if (hasThawed(ctx, shard.shardId, splitId)) return end(ctx, split, doing);
@@ -258,9 +274,9 @@ function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Outcome
   });
 }
 
-function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): Outcome {
+function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): OperationOutcome {
   const command = { kind: "endSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
-  return acting(commit(shardId, command, "no shard of the split is frozen"), doing);
+  return outcomeWithAction(buildCommitAction(shardId, command, "no shard of the split is frozen"), doing);
 }
 
 /**
@@ -268,12 +284,12 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
  * just published, a shard that lost a split command when it was recovered from a lost quorum, and a shard whose split
  * the masters lost when they were restored from a backup.
  */
-function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): Outcome {
+function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationOutcome {
   const { db } = ctx.view;
   const { shardId } = shard;
   const report = leader?.info.split ?? { splitId: 0, phase: "open" };
   const { splitId, phase } = report;
-  const retirement = retirementOf(db, shardId);
+  const retirement = findRetiringSplit(db, shardId);
   if (retirement !== undefined) return asking(ctx, [retireRequest(ctx, shard, retirement)], "retiring the shard");
   if (phase === "retired") return adoptSplit(ctx, shard, report);
   const mayThaw =
@@ -281,7 +297,7 @@ function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClai
       ? isPublishedChild(db, shardId)
       : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasNeverPublished(ctx, shard, splitId);
   if (mayThaw) return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
-  return waiting("", {
+  return outcomeWithWaits("", {
     kind: "unknownSplit",
     state: { kind: phase === "born" ? "frozenChild" : "frozenParent", splitId },
   });
@@ -289,7 +305,7 @@ function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClai
 
 function isPublishedChild(db: MasterView, shardId: ShardId): boolean {
   const isParent = (split: SplitRecord): boolean =>
-    split.children.some((child) => child.shardId === shardId) && retirementOf(db, split.shardId) !== undefined;
+    split.children.some((child) => child.shardId === shardId) && findRetiringSplit(db, split.shardId) !== undefined;
   return slotsByShard(db.keyspaces).has(shardId) || [...db.splits.values()].some(isParent);
 }
 
@@ -320,7 +336,7 @@ function asking(
   wanted: readonly (PlannedAction | undefined)[],
   doing: string,
   ...waits: readonly Wait[]
-): Outcome {
+): OperationOutcome {
   const actions = wanted.filter((action) => action !== undefined);
   const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
   return { actions, doing, waiting: refusal === undefined ? waits : [...waits, { kind: "refused", result: refusal }] };

@@ -7,26 +7,26 @@
  */
 import type { SplitReport } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { membersOfShard, retirementOf, type ShardRecord, slotsByShard } from "../../db/index.js";
+import { findRetiringSplit, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { commit } from "../repair/host-requests.js";
-import { acting, type Outcome, waiting } from "../repair/operation-outcome.js";
+import { buildCommitAction } from "../repair/host-requests.js";
+import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "../repair/operation-outcome.js";
 import type { PlanView } from "../types.js";
 import { wasSplitText } from "../wait-text.js";
 import type { UnknownSplit } from "../waits.js";
 
 /** Records a split that shard 0 does not know, from the report of its retired parent, once all children are known. */
-export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): Outcome {
+export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): OperationOutcome {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
   const ids = children.map((child) => child.shardId);
-  const unknown = (state: UnknownSplit): Outcome => waiting("", { kind: "unknownSplit", state });
+  const unknown = (state: UnknownSplit): OperationOutcome => outcomeWithWaits("", { kind: "unknownSplit", state });
   if (!slotsByShard(db.keyspaces).has(shardId)) return unknown({ kind: "noKeyspace", children: ids });
   const missing = children.find((child) => db.shards.get(child.shardId)?.tombstone !== false);
   if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });
   if (!ctx.mayPlan) return unknown({ kind: "notRecorded", children: ids });
-  return acting(
-    commit(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, wasSplitText(ids)),
+  return outcomeWithAction(
+    buildCommitAction(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, wasSplitText(ids)),
     "recording its split",
   );
 }
@@ -54,9 +54,9 @@ export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId
  * Finds a shard that reports one of `shardIds` as its child, although shard 0 has not recorded that split. Only that
  * parent knows the slots of its children then.
  */
-export function unknownParentOf({ db, reports }: PlanView, shardIds: readonly ShardId[]) {
+export function findUnrecordedSplitParent({ db, reports }: PlanView, shardIds: readonly ShardId[]) {
   for (const { shardId, tombstone } of db.shards.values()) {
-    if (tombstone || retirementOf(db, shardId) !== undefined) continue;
+    if (tombstone || findRetiringSplit(db, shardId) !== undefined) continue;
     const children = reports.replicasOf(shardId).flatMap(({ info }) => info?.split?.children ?? []);
     const child = children.find((one) => shardIds.includes(one.shardId));
     if (child !== undefined) return { parent: shardId, child: child.shardId };

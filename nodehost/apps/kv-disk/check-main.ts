@@ -1,5 +1,5 @@
 /** The child process that checks the pairs of a kv-disk table in use (nodehost/lmdb/live-check.ts). */
-import { checkAsChild, type RecordChecker } from "../../lmdb/index.js";
+import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
   decodeMetadata,
@@ -39,4 +39,4 @@ class PairChecker implements RecordChecker {
   }
 }
 
-await checkAsChild(() => new PairChecker());
+await runCheckChildProcess(() => new PairChecker());

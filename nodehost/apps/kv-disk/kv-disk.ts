@@ -15,7 +15,7 @@ import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSo
 import type { DiskHostEnv, PartialUpdate } from "../../rsm/state-machine.js";
 import type { KvOptions } from "../kv/kv.js";
 import { decodeKvCommand, decodeKvQuery } from "../kv/kv-codec.js";
-import { answerKvQuery, applyKvCommand, kvCharacters } from "../kv/kv-commands.js";
+import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "../kv/kv-commands.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
 import { PairTable, TableView } from "./pair-table.js";
@@ -90,7 +90,7 @@ export class KvDisk implements OnDiskStateMachine {
     let last: Promise<void> | undefined;
     for (const { cmd } of entries) {
       const key = decodeKvCommand(cmd)?.key;
-      last = (key && this.#table?.prefetch(kvCharacters(key))) ?? last;
+      last = (key && this.#table?.prefetch(bytesToLatin1(key))) ?? last;
     }
     return last;
   }
@@ -99,7 +99,7 @@ export class KvDisk implements OnDiskStateMachine {
   prefetchQuery(query: unknown): Promise<void> | undefined {
     const bytes = asBytes(query);
     const decoded = bytes && decodeKvQuery(bytes);
-    return decoded?.op === "get" ? this.#table?.prefetch(kvCharacters(decoded.key)) : undefined;
+    return decoded?.op === "get" ? this.#table?.prefetch(bytesToLatin1(decoded.key)) : undefined;
   }
 
   /** @internal */

@@ -7,7 +7,7 @@
  */
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
-import { feedPair, type PairHash, startPair } from "../kv/kv-hash.js";
+import { extendPairHash, type PairHash, startPairHash } from "../kv/kv-hash.js";
 
 /** Maximum size of a key in `kv-disk`. LMDB limits it; see its option maxKeySize. */
 export const KV_DISK_KEY_BYTES_MAX = 1024;
@@ -27,13 +27,13 @@ export interface Pair {
 }
 
 /** The number of pairs and the sum of their hashes, at one log index. */
-export interface Sums {
+export interface TableTotals {
   readonly index: number;
   readonly count: number;
   readonly hash: PairHash;
 }
 
-export interface TableMetadata extends Sums {
+export interface TableMetadata extends TableTotals {
   /** A snapshot is being restored, so the table is incomplete. */
   readonly incomplete: boolean;
 }
@@ -56,7 +56,7 @@ export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
 
 export function decodePair(bytes: Buffer, name: string, file: string): Pair {
   const value = bytes.subarray(HASH_BYTES);
-  const hash = feedPair(startPair(name), value);
+  const hash = extendPairHash(startPairHash(name), value);
   const isValid = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
   if (!isValid) {
     const key = JSON.stringify(name.slice(0, SHOWN_KEY_LENGTH));
@@ -65,7 +65,7 @@ export function decodePair(bytes: Buffer, name: string, file: string): Pair {
   return { value: value.toString("latin1"), hash };
 }
 
-export function encodeMetadata({ index, count, hash }: Sums, incomplete: boolean): Buffer {
+export function encodeMetadata({ index, count, hash }: TableTotals, incomplete: boolean): Buffer {
   const bytes = Buffer.alloc(METADATA_BYTES + CRC_BYTES);
   bytes.writeUInt8(METADATA_VERSION, 0);
   bytes.writeUInt8(incomplete ? 1 : 0, 1);

@@ -18,7 +18,7 @@ import { isDiskFull } from "../../../shared/errors.js";
 import { type ChangeAccount, ChangeBudget, changedPageBytes } from "../../../shared/types/change-budget.js";
 import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
-import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
+import { extendPairHash, StateHash, startPairHash } from "../kv/kv-hash.js";
 import {
   decodePair,
   encodeMetadata,
@@ -30,7 +30,7 @@ import {
   PAIR_RANGE_END,
   PAIR_RANGE_START,
   type Pair,
-  type Sums,
+  type TableTotals,
 } from "./pair-codec.js";
 import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./table-open.js";
 
@@ -47,7 +47,7 @@ interface Layer {
   readonly pairs: Map<string, Pair | null>;
   bytes: number;
   /** Set when the layer is frozen. */
-  sums: Sums | undefined;
+  sums: TableTotals | undefined;
 }
 
 export class PairTable implements KvPairs {
@@ -128,12 +128,15 @@ export class PairTable implements KvPairs {
   }
 
   set(key: string, value: string, bytes: Uint8Array): void {
-    this.#put(key, this.get(key), { value, hash: feedPair(startPair(key), bytes) });
+    this.#put(key, this.get(key), { value, hash: extendPairHash(startPairHash(key), bytes) });
   }
 
   append(key: string, suffix: string, bytes: Uint8Array): void {
     const old = this.get(key);
-    this.#put(key, old, { value: (old?.value ?? "") + suffix, hash: feedPair(old?.hash ?? startPair(key), bytes) });
+    this.#put(key, old, {
+      value: (old?.value ?? "") + suffix,
+      hash: extendPairHash(old?.hash ?? startPairHash(key), bytes),
+    });
   }
 
   delete(key: string): boolean {
@@ -219,7 +222,7 @@ export class PairTable implements KvPairs {
 
   /** Adds pairs of the new state, each key once. Resolves when they are durable. */
   async replace(pairs: readonly { readonly key: string; readonly value: Buffer }[]): Promise<void> {
-    const hashed = pairs.map(({ key, value }) => ({ key, value, hash: feedPair(startPair(key), value) }));
+    const hashed = pairs.map(({ key, value }) => ({ key, value, hash: extendPairHash(startPairHash(key), value) }));
     await this.#commit(() => {
       for (const { key, value, hash } of hashed) void this.#db.put(keyOf(key), encodePair(hash, value));
     });

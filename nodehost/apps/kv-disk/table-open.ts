@@ -15,7 +15,7 @@ import {
   nameOf,
   PAIR_RANGE_END,
   PAIR_RANGE_START,
-  type Sums,
+  type TableTotals,
 } from "./pair-codec.js";
 
 /** Number of bytes that are hashed before yielding to the event loop. */
@@ -34,7 +34,7 @@ export interface OpenTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | 
   readonly directory: string;
   /** File name for error messages. */
   readonly file: string;
-  readonly sums: Sums;
+  readonly sums: TableTotals;
   close(): Promise<void>;
 }
 
@@ -54,7 +54,7 @@ export function openTable(directory: string, options?: OpenOptions): Promise<Ope
 async function readTable(
   { db, directory, file }: Pick<OpenTable, "db" | "directory" | "file">,
   sumUp: boolean,
-): Promise<Sums> {
+): Promise<TableTotals> {
   const found = db.get(METADATA_KEY);
   const nothing = { index: 0, count: 0, hash: { a: 0, b: 0 } };
   if (found === undefined) {
@@ -72,7 +72,7 @@ async function readTable(
 
 async function checkSums(
   db: PairDb,
-  { count, hash }: Sums,
+  { count, hash }: TableTotals,
   file: string,
   pass: (pairs: number) => unknown,
 ): Promise<void> {

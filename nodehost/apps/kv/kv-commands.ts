@@ -53,7 +53,7 @@ export function applyKvCommand(pairs: KvPairs, cmd: Uint8Array, keyBytesMax = Nu
   const command = decodeKvCommand(cmd);
   if (command === undefined) return MALFORMED;
   if (command.key.length > keyBytesMax) return TOO_BIG;
-  const key = kvCharacters(command.key);
+  const key = bytesToLatin1(command.key);
   switch (command.op) {
     case "put":
       return set(pairs, key, command.value);
@@ -62,13 +62,13 @@ export function applyKvCommand(pairs: KvPairs, cmd: Uint8Array, keyBytesMax = Nu
     case "append": {
       const length = (pairs.get(key)?.value.length ?? 0) + command.value.length;
       if (length > KV_VALUE_BYTES_MAX) return TOO_BIG;
-      pairs.append(key, kvCharacters(command.value), command.value);
+      pairs.append(key, bytesToLatin1(command.value), command.value);
       return { value: KvStatus.Ok, data: encodeKvNumber(length) };
     }
     default: {
       const found = pairs.get(key)?.value;
       const { expected } = command;
-      if (found !== (expected === undefined ? undefined : kvCharacters(expected))) return compareFailed(found);
+      if (found !== (expected === undefined ? undefined : bytesToLatin1(expected))) return compareFailed(found);
       return set(pairs, key, command.value);
     }
   }
@@ -84,24 +84,24 @@ export function answerKvQuery(pairs: KvReader, query: unknown): Uint8Array {
 }
 
 /** Converts bytes to a string with one character per byte. */
-export function kvCharacters(bytes: Uint8Array): string {
+export function bytesToLatin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 
 function set(pairs: KvPairs, key: string, value: Uint8Array): Result {
   if (value.length > KV_VALUE_BYTES_MAX) return TOO_BIG;
-  pairs.set(key, kvCharacters(value), value);
+  pairs.set(key, bytesToLatin1(value), value);
   return OK;
 }
 
 function answer(pairs: KvReader, query: KvQuery): { found: boolean; bytes: Uint8Array } {
   switch (query.op) {
     case "get": {
-      const pair = pairs.get(kvCharacters(query.key));
+      const pair = pairs.get(bytesToLatin1(query.key));
       return pair === undefined ? { found: false, bytes: NOTHING } : { found: true, bytes: byteValues(pair.value) };
     }
     case "count":
-      return { found: true, bytes: encodeKvNumber(count(pairs, kvCharacters(query.prefix))) };
+      return { found: true, bytes: encodeKvNumber(count(pairs, bytesToLatin1(query.prefix))) };
     case "list":
       return { found: true, bytes: encodeKvPage(page(pairs, query)) };
     default:
@@ -125,8 +125,8 @@ function count(pairs: KvReader, prefix: string): number {
 
 /** Returns at most `limit` pairs and about KV_PAGE_BYTES_MAX bytes, but at least one pair if any matches. */
 function page(pairs: KvReader, { prefix, first, limit, values }: KvList): KvPage {
-  const begin = kvCharacters(prefix);
-  const from = kvCharacters(first);
+  const begin = bytesToLatin1(prefix);
+  const from = bytesToLatin1(first);
   const found: { key: Uint8Array; value: Uint8Array | undefined }[] = [];
   let bytes = 0;
   for (const key of pairs.keysFrom(from > begin ? from : begin)) {

@@ -15,7 +15,7 @@ export interface PairHash {
 const START: PairHash = { a: 0x811c9dc5 | 0, b: 0x9747b28c | 0 };
 
 /** Returns the hash of a pair with this key and an empty value. `key` has one byte per character. */
-export function startPair(key: string): PairHash {
+export function startPairHash(key: string): PairHash {
   let { a, b } = START;
   for (let i = 0; i < key.length; i++) {
     const byte = key.charCodeAt(i);
@@ -27,7 +27,7 @@ export function startPair(key: string): PairHash {
   return { a: mix32(a ^ key.length), b: mix32(b + key.length) };
 }
 
-export function feedPair(hash: PairHash, value: Uint8Array): PairHash {
+export function extendPairHash(hash: PairHash, value: Uint8Array): PairHash {
   let { a, b } = hash;
   for (let i = 0; i < value.length; i++) {
     const byte = value[i] ?? 0;

@@ -9,8 +9,8 @@
  */
 import { assert } from "../../../shared/assert.js";
 import { SortedKeys } from "../../../shared/sorted-keys.js";
-import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
-import { feedPair, type PairHash, StateHash, startPair } from "./kv-hash.js";
+import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
+import { extendPairHash, type PairHash, StateHash, startPairHash } from "./kv-hash.js";
 
 export interface KvPair {
   readonly key: string;
@@ -60,13 +60,13 @@ export class KvStore {
   }
 
   set(key: string, value: string, bytes: Uint8Array): void {
-    this.#put({ key, value, hash: feedPair(startPair(key), bytes), seenBy: 0 });
+    this.#put({ key, value, hash: extendPairHash(startPairHash(key), bytes), seenBy: 0 });
   }
 
   append(key: string, suffix: string, bytes: Uint8Array): number {
     const old = this.#pairs.get(key);
     const value = old === undefined ? suffix : old.value + suffix;
-    this.#put({ key, value, hash: feedPair(old?.hash ?? startPair(key), bytes), seenBy: 0 });
+    this.#put({ key, value, hash: extendPairHash(old?.hash ?? startPairHash(key), bytes), seenBy: 0 });
     return value.length;
   }
 
@@ -76,7 +76,7 @@ export class KvStore {
     this.#view?.keep(key, old);
     this.#pairs.delete(key);
     this.#characters -= key.length + old.value.length;
-    this.#gapBytes -= pageGapOf(old.value.length);
+    this.#gapBytes -= wastedPageBytes(old.value.length);
     this.#order.delete(key);
     this.#hash.remove(old.hash, old.value.length);
     return true;
@@ -106,7 +106,7 @@ export class KvStore {
     this.#view?.keep(pair.key, old);
     this.#pairs.set(pair.key, pair);
     this.#characters += pair.value.length - (old === undefined ? -pair.key.length : old.value.length);
-    this.#gapBytes += pageGapOf(pair.value.length) - pageGapOf(old?.value.length ?? 0);
+    this.#gapBytes += wastedPageBytes(pair.value.length) - wastedPageBytes(old?.value.length ?? 0);
     this.#hash.add(pair.hash, pair.value.length);
   }
 }

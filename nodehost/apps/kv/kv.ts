@@ -10,7 +10,7 @@ import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
 import { REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import { decodeKvCommand } from "./kv-codec.js";
-import { answerKvQuery, applyKvCommand, kvCharacters } from "./kv-commands.js";
+import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "./kv-commands.js";
 import { KV_SLICE_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvView } from "./kv-store.js";
 
@@ -86,7 +86,7 @@ export class KvMachine implements ConcurrentStateMachine {
   [ONLY_DELETES](cmd: Uint8Array): boolean {
     const command = decodeKvCommand(cmd);
     if (command === undefined || command.op === "delete") return true;
-    const old = command.op === "append" ? undefined : this.#store.get(kvCharacters(command.key));
+    const old = command.op === "append" ? undefined : this.#store.get(bytesToLatin1(command.key));
     return old !== undefined && command.value.length <= old.value.length;
   }
 

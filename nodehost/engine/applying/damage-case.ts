@@ -9,10 +9,10 @@
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import type { Damage } from "../../rsm/index.js";
-import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
+import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 
 /** Tracks the healthy voters on behalf of one damaged replica. All times exclude stalls of this process. */
-export class DamageCase {
+export class DamagedReplicaTracker {
   readonly #openedMs: TimeMs;
   readonly #sound = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
   /**
@@ -35,9 +35,9 @@ export class DamageCase {
   poll(damage: Damage, applied: Index, nowMs: TimeMs): void {
     this.#appliedBefore = this.#applied;
     this.#applied = applied;
-    for (const [id, { atMs }] of this.#sound) if (nowMs - atMs > ANSWER_LIFE_MS) this.#sound.delete(id);
+    for (const [id, { atMs }] of this.#sound) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#sound.delete(id);
     if (this.#sound.size > 0) damage.verdict = "yields";
-    else if (nowMs - this.#openedMs > ANSWER_LIFE_MS) damage.verdict = "servesOn";
+    else if (nowMs - this.#openedMs > PROGRESS_ANSWER_TTL_MS) damage.verdict = "servesOn";
   }
 
   /** Returns the healthy voters that are willing to lead, or all healthy voters if none is willing. */

@@ -30,7 +30,7 @@ const SLOW_FACTOR = 4;
  * A slow replica counts as recovered after this time without a late entry, because an idle replica gives no evidence.
  */
 const SLOW_FORGET_MS = 10_000;
-export const ANSWER_LIFE_MS = 3_000;
+export const PROGRESS_ANSWER_TTL_MS = 3_000;
 
 /** Another voter's answer to a query about its progress in applying entries. */
 export interface VoterProgress {
@@ -40,7 +40,7 @@ export interface VoterProgress {
 }
 
 /** Measurements of how well the replica applies its committed entries, taken at one moment. */
-export interface Symptoms {
+export interface ApplyMeasurements {
   readonly applied: Index;
   /** Index of the last entry in the running `update` call or, if none is running, of the next entry to apply. */
   readonly lastIndex: Index;
@@ -60,7 +60,7 @@ export interface Symptoms {
 }
 
 /** Classifies one replica as stalled, stuck, slow or healthy. All times exclude stalls of this process. */
-export class Diagnosis {
+export class ApplyDiagnosis {
   kind: ApplyTrouble["kind"] | undefined;
   /** True if the other voters must be asked for their progress. */
   needsEvidence = false;
@@ -77,14 +77,15 @@ export class Diagnosis {
     if (progress.applied >= this.#lastIndex) this.#overtakenMs ??= nowMs;
   }
 
-  update(symptoms: Symptoms, nowMs: TimeMs): void {
+  update(symptoms: ApplyMeasurements, nowMs: TimeMs): void {
     const { applied, isBehind, isSnapshotting, isLeader } = symptoms;
     const stands = isBehind && applied === this.#applied && symptoms.lastIndex === this.#lastIndex;
     if (!stands) this.#standsSinceMs = nowMs;
     if (!stands || isSnapshotting) this.#overtakenMs = undefined;
     this.#applied = applied;
     this.#lastIndex = symptoms.lastIndex;
-    for (const [id, { atMs }] of this.#voters ?? []) if (nowMs - atMs > ANSWER_LIFE_MS) this.#voters?.delete(id);
+    for (const [id, { atMs }] of this.#voters ?? [])
+      if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#voters?.delete(id);
     this.#isSlow = this.#isSlow ? this.#staysSlow(symptoms) : this.#becomesSlow(symptoms);
     const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= STALLED_MS;
     // A follower that saves or restores a snapshot keeps no client waiting.
@@ -97,7 +98,7 @@ export class Diagnosis {
    * Returns the voters that would serve clients better than this replica and are willing to lead. If this replica is
    * stalled and none of the better voters is willing, returns all of them.
    */
-  successors({ lastIndex, delayMs }: Symptoms): ReplicaId[] {
+  successors({ lastIndex, delayMs }: ApplyMeasurements): ReplicaId[] {
     const isBetter = (voter: VoterProgress): boolean =>
       this.kind === "slow" ? SLOW_FACTOR * voter.delayMs <= delayMs : voter.applied >= lastIndex;
     const better = [...(this.#voters ?? [])].filter(([, voter]) => isBetter(voter));
@@ -109,12 +110,12 @@ export class Diagnosis {
    * True if the replica often applies late and another voter is much faster. A follower that keeps no caller waiting
    * counts as slow only once its delay reaches `STALLED_MS`.
    */
-  #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: Symptoms): boolean {
+  #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;
     return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= delayMs && (voter.mayLead || !isLeader));
   }
 
-  #staysSlow({ delayMs, sinceLateMs, isBehind, isHoldingBack }: Symptoms): boolean {
+  #staysSlow({ delayMs, sinceLateMs, isBehind, isHoldingBack }: ApplyMeasurements): boolean {
     const isQuick = delayMs < LATE_MS / 2 || (sinceLateMs > SLOW_FORGET_MS && !isBehind);
     if (isQuick && !isHoldingBack) return false;
     return this.#someVoter((voter) => (SLOW_FACTOR / 2) * voter.delayMs <= delayMs);

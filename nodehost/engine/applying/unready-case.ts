@@ -6,9 +6,9 @@
  * all hosts there is no such voter, so the election is not delayed.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
-import { ANSWER_LIFE_MS, type VoterProgress } from "./diagnosis.js";
+import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 
-export class UnreadyCase {
+export class UnreadyReplicaTracker {
   /** The voters that are willing to lead, with the time of their last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();
   /**
@@ -33,7 +33,7 @@ export class UnreadyCase {
   poll(applied: Index, nowMs: TimeMs): ReplicaId[] {
     this.#appliedBefore = this.#applied;
     this.#applied = applied;
-    for (const [id, atMs] of this.#willing) if (nowMs - atMs > ANSWER_LIFE_MS) this.#willing.delete(id);
+    for (const [id, atMs] of this.#willing) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#willing.delete(id);
     return [...this.#willing.keys()];
   }
 }

@@ -6,13 +6,13 @@
  * The strictest row decides, and among equally strict rows the first. One exception: objects that are limited to deletions
  * may delete however long the log is, because deleting is what ends the shortage.
  */
-import type { Accepts, RefusalCause } from "../../../shared/types/capacity.js";
+import type { AcceptedWrites, RefusalCause } from "../../../shared/types/capacity.js";
 
 /**
  * Who makes a write. "objects" are replicated objects, which can tell deletions from other writes even on a full disk.
  * All other entries count as "others".
  */
-export type Writer = "objects" | "others";
+export type WriterKind = "objects" | "others";
 
 /**
  * Whether a leader that is short of disk space transfers its leadership:
@@ -20,16 +20,16 @@ export type Writer = "objects" | "others";
  *   accepts no leadership transfer.
  * - "paced": the same, but only after a write was refused, and with pauses during which deletions can be committed.
  */
-export type Handover = "never" | "atOnce" | "paced";
+export type HandoverPolicy = "never" | "atOnce" | "paced";
 
-interface Row extends Record<Writer, Accepts> {
+interface Row extends Record<WriterKind, AcceptedWrites> {
   readonly cause: RefusalCause;
-  readonly handover: Handover;
+  readonly handover: HandoverPolicy;
   /** False if entries from a leader on another host are dropped. */
   readonly takesEntries: boolean;
 }
 
-type Cells = [RefusalCause, Accepts, Accepts, Handover, boolean];
+type Cells = [RefusalCause, AcceptedWrites, AcceptedWrites, HandoverPolicy, boolean];
 
 function row([cause, objects, others, handover, takesEntries]: Cells): Row {
   return { cause, objects, others, handover, takesEntries };
@@ -73,7 +73,7 @@ const ORDER = Object.keys(SHORTAGES) as Shortage[];
  * Combines the rows of `SHORTAGES` that apply to a replica into one decision. `hasRefused` is true if the replica has
  * refused an object write since its disk became full.
  */
-export function answerOf(shortages: readonly Shortage[], writer: Writer, hasRefused: boolean): Answer {
+export function decideCapacity(shortages: readonly Shortage[], writer: WriterKind, hasRefused: boolean): Answer {
   if (shortages.length === 0) return ACCEPTS_ALL;
   const present = ORDER.filter((shortage) => shortages.includes(shortage));
   const rows = present.map((shortage) => SHORTAGES[shortage]);
@@ -83,7 +83,7 @@ export function answerOf(shortages: readonly Shortage[], writer: Writer, hasRefu
     const shortage = deciding.find((one) => SHORTAGES[one][writer] === accepts);
     return shortage && { accepts, shortage };
   };
-  const has = (handover: Handover): boolean => rows.some((one) => one.handover === handover);
+  const has = (handover: HandoverPolicy): boolean => rows.some((one) => one.handover === handover);
   return {
     ...(verdictOf("nothing") ?? verdictOf("deletions") ?? ACCEPTS_ALL),
     handover: hasRefused && has("paced") ? "paced" : has("atOnce") ? "atOnce" : "never",

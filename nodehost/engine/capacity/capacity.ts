@@ -8,11 +8,11 @@
 import { assert, defined } from "../../../shared/assert.js";
 import type { Counter, Gauge } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { pushed } from "../../../shared/lazy-list.js";
+import { pushOrCreate } from "../../../shared/lazy-list.js";
 import { EntryType } from "../../../shared/raft/block.js";
 import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
 import {
-  type DeletingMachine,
+  type DeletionAwareStateMachine,
   HAS_FREE_PAGES,
   ONLY_DELETES,
   type ShardCapacity,
@@ -21,8 +21,8 @@ import {
 import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RequestState } from "../requests/requests.js";
-import { type Answer, answerOf, SHORTAGES, type Shortage, type Writer } from "./answer.js";
-import { CopyRoom } from "./copy-room.js";
+import { type Answer, decideCapacity, SHORTAGES, type Shortage, type WriterKind } from "./answer.js";
+import { SnapshotSpaceGuard } from "./copy-room.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import { LogMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
@@ -42,7 +42,7 @@ const FIRST_ENTRY_BYTES_MAX = 4096;
 
 export class Capacity {
   readonly heap: HeapMonitor;
-  readonly copies: CopyRoom;
+  readonly copies: SnapshotSpaceGuard;
   readonly shrinker: LogShrinker;
   readonly writes: WriteBudget;
   readonly #parts: CapacityParts;
@@ -64,7 +64,7 @@ export class Capacity {
     this.#parts = parts;
     this.heap = new HeapMonitor(parts);
     this.writes = new WriteBudget(this.heap);
-    this.copies = new CopyRoom(parts.giveUp);
+    this.copies = new SnapshotSpaceGuard(parts.giveUp);
     this.#log = new LogMonitor({
       logDb,
       logger: env.logger,
@@ -105,9 +105,9 @@ export class Capacity {
     this.writes.wake();
   }
 
-  answerOf(replica: HostedReplica, writer = writerOf(replica)): Answer {
+  answerOf(replica: HostedReplica, writer = writerKindOf(replica)): Answer {
     const shortages = this.#shortagesOf(replica);
-    return answerOf(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
+    return decideCapacity(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
   /** Returns the interface through which the objects of a running replica ask whether they may write. */
@@ -145,7 +145,7 @@ export class Capacity {
     commands: readonly Uint8Array[],
   ): OpError | undefined {
     const isCommand = type === EntryType.Application;
-    const answer = this.answerOf(replica, isCommand ? writerOf(replica) : "others");
+    const answer = this.answerOf(replica, isCommand ? writerKindOf(replica) : "others");
     const passes =
       answer.accepts === "all" ||
       (answer.accepts === "deletions" && (!isCommand || request.onlyDeletes || !addsData(replica, commands)));
@@ -161,7 +161,7 @@ export class Capacity {
       this.writes.requeue(replica);
       return true;
     }
-    if (writerOf(replica) === "others" && !this.#hasRoom(replica, bytes)) return false;
+    if (writerKindOf(replica) === "others" && !this.#hasRoom(replica, bytes)) return false;
     this.writes.take(replica, request, bytes);
     return true;
   }
@@ -207,11 +207,11 @@ export class Capacity {
   #shortagesOf(replica: HostedReplica): readonly Shortage[] {
     let shortages = this.#log.shortagesOf(replica);
     const { room } = this.#parts.wal;
-    if (room !== "ample") shortages = pushed(shortages, room === "none" ? "logFull" : "logShort");
-    if (this.#reserve !== "whole" && this.#needsReserve(replica)) shortages = pushed(shortages, "onReserve");
-    if (replica.isStateStuck) shortages = pushed(shortages, "stateStuck");
+    if (room !== "ample") shortages = pushOrCreate(shortages, room === "none" ? "logFull" : "logShort");
+    if (this.#reserve !== "whole" && this.#needsReserve(replica)) shortages = pushOrCreate(shortages, "onReserve");
+    if (replica.isStateStuck) shortages = pushOrCreate(shortages, "stateStuck");
     const full = this.heap.fullOf(replica);
-    return full === undefined ? shortages : pushed(shortages, full.limit === "heap" ? "heapFull" : "memoryFull");
+    return full === undefined ? shortages : pushOrCreate(shortages, full.limit === "heap" ? "heapFull" : "memoryFull");
   }
 
   #needsReserve(replica: HostedReplica): boolean {
@@ -254,13 +254,13 @@ export class Capacity {
   }
 }
 
-const NO_MACHINE: DeletingMachine = {};
+const NO_MACHINE: DeletionAwareStateMachine = {};
 
-function machineOf({ rsm }: HostedReplica): DeletingMachine {
+function machineOf({ rsm }: HostedReplica): DeletionAwareStateMachine {
   return rsm.machine ?? NO_MACHINE;
 }
 
-export function writerOf(replica: HostedReplica): Writer {
+export function writerKindOf(replica: HostedReplica): WriterKind {
   return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
 }
 

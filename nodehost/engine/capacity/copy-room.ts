@@ -16,7 +16,7 @@ import type { HostedReplica } from "./ports.js";
  */
 const MARGIN_BYTES = 4 * 1024 * 1024;
 
-export class CopyRoom {
+export class SnapshotSpaceGuard {
   readonly #giveUp: (replica: HostedReplica, error: OpError) => void;
   /**
    * Bytes that each transfer has yet to write. An on-disk state machine writes its state once more when it restores the

@@ -18,9 +18,9 @@ import {
   cacheOf,
   type DecodedCache,
   HEAP_SHARES,
-  type HeapUser,
   heapText,
   MEMORY_USE,
+  type MemoryReportingStateMachine,
 } from "../../../shared/types/heap.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
@@ -537,7 +537,7 @@ export class HeapMonitor {
  * Returns the replica's state machine if its data is in this heap. A state machine with a `lost` property runs in a
  * worker thread, which has its own heap.
  */
-function userOf({ rsm: { machine, onDisk } }: HostedReplica): HeapUser | undefined {
+function userOf({ rsm: { machine, onDisk } }: HostedReplica): MemoryReportingStateMachine | undefined {
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }
 

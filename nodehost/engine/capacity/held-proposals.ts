@@ -7,7 +7,7 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { QueueWait } from "../../../shared/scheduling/queue-wait.js";
+import type { QueueLoadShedder } from "../../../shared/scheduling/queue-wait.js";
 import { inFlightLimitError } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { QueuedProposal, RequestState } from "../requests/requests.js";
@@ -21,10 +21,10 @@ export type Proposal = Omit<QueuedProposal, "firstSequence">;
  * - `stall`: the log makes no progress, or the replica is slower than its peers. The masters must then replace the
  *   replica, which they would not do on an overloaded host.
  */
-export type Obstacle = "memory" | "backlog" | "stall";
+export type ProposalDelayReason = "memory" | "backlog" | "stall";
 
 /** Submits a proposal, or returns the error or obstacle that prevents it. */
-type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | Obstacle | undefined;
+type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
  * Maximum size of the proposals that wait because the log is busy. The log is kept short in that case
@@ -32,21 +32,21 @@ type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | Obstacle | undefi
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
-export class HeldProposals {
+export class DelayedProposals {
   readonly #submit: Submit;
-  readonly #wait: QueueWait;
+  readonly #wait: QueueLoadShedder;
   /** Each proposal with its size in bytes, oldest first. */
   readonly #held = new Map<Proposal, number>();
   #bytes = 0;
   #commands = 0;
   #earliestDeadlineMs: TimeMs = Number.POSITIVE_INFINITY;
   /** What the oldest proposal last waited for. */
-  #obstacle: Obstacle = "memory";
+  #obstacle: ProposalDelayReason = "memory";
   /** True while a submitted proposal is being timed until its answer. Only one proposal is timed at a time. */
   #isTiming = false;
   readonly #now: () => TimeMs;
 
-  constructor(submit: Submit, wait: QueueWait, now: () => TimeMs) {
+  constructor(submit: Submit, wait: QueueLoadShedder, now: () => TimeMs) {
     this.#submit = submit;
     this.#wait = wait;
     this.#now = now;
@@ -60,7 +60,7 @@ export class HeldProposals {
    * Queues a proposal, or returns the error with which it must be rejected instead. `obstacle` is undefined if the
    * proposal only waits for earlier proposals.
    */
-  add(proposal: Proposal, obstacle: Obstacle | undefined): OpError | undefined {
+  add(proposal: Proposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
     const { request, commands } = proposal;
     this.#obstacle = obstacle ?? this.#obstacle;
     if (this.size === 0) this.#wait.reset(request.deadlineMs - request.timeoutMs);

@@ -5,11 +5,11 @@
  */
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
-import type { HasUse, LogUse } from "../../logdb/types.js";
+import type { LogDiskUsage, ReportsDiskUsage } from "../../logdb/types.js";
 import type { Shortage } from "./answer.js";
 import type { HostedReplica } from "./ports.js";
 
@@ -30,7 +30,7 @@ interface Failure {
 }
 
 export interface LogMonitorPorts {
-  readonly logDb: LogDb & HasUse;
+  readonly logDb: LogDb & ReportsDiskUsage;
   readonly logger: Logger;
   readonly now: () => TimeMs;
   readonly replica: (shardId: ShardId) => HostedReplica | undefined;
@@ -86,11 +86,11 @@ export class LogMonitor {
 
   /** Returns the shortages of log space that affect this replica (see answer.ts). The caller may extend the list. */
   shortagesOf(replica: HostedReplica): readonly Shortage[] {
-    if (!this.isShort) return NONE;
-    const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : NONE;
+    if (!this.isShort) return EMPTY_LIST;
+    const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : EMPTY_LIST;
     if (!this.#heavy.has(replica)) return ofHost;
-    const shortages = pushed(ofHost, this.#overfull.has(replica) ? "overfillsLog" : "fillsLog");
-    return this.#failures.get(replica)?.isFull === true ? pushed(shortages, "snapshotRefused") : shortages;
+    const shortages = pushOrCreate(ofHost, this.#overfull.has(replica) ? "overfillsLog" : "fillsLog");
+    return this.#failures.get(replica)?.isFull === true ? pushOrCreate(shortages, "snapshotRefused") : shortages;
   }
 
   /** The error for the writes of a replica that lacks log space. */
@@ -114,7 +114,7 @@ export class LogMonitor {
     return failure === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${failure.error}`;
   }
 
-  #share(use: LogUse | undefined): void {
+  #share(use: LogDiskUsage | undefined): void {
     const large = this.#above(use, LIMITS.logSegmentsPinned);
     for (const { snapshotter } of large) snapshotter.unpin("the log of this host is nearly full");
     const heavy = large.size === 0 ? large : this.#above(use, LIMITS.logSegmentsLive);
@@ -132,7 +132,7 @@ export class LogMonitor {
    * Returns the running replicas that use more than their fair share of `segments` log segments. Empty if the entries
    * that all replicas still need fit into that many segments.
    */
-  #above(use: LogUse | undefined, segments: number): ReadonlySet<HostedReplica> {
+  #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<HostedReplica> {
     const above = new Set<HostedReplica>();
     if (use === undefined) return above;
     const excess = (use.neededBytes / use.bytes) * (use.segments / segments);

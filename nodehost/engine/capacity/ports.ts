@@ -1,6 +1,6 @@
 /** The interfaces that this folder needs from the engine and its replicas. */
 import type { OpError } from "../../../shared/errors.js";
-import type { CallTime } from "../../../shared/types/capacity.js";
+import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RaftCore, RaftStatus } from "../../raft/types.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
@@ -22,7 +22,7 @@ export interface HostedReplica {
   readonly isStateStuck: boolean;
   readonly lacksRoom: boolean;
   readonly electionTimeoutMs: number;
-  fitsInLog(call: CallTime, count: number, bytes: number, nowMs: TimeMs): boolean;
+  fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean;
   reserveLog(count: number, bytes: number): void;
   cannotFollowError(): OpError;
   status(): RaftStatus;

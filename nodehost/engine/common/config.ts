@@ -42,7 +42,10 @@ type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
 /**
  * True if the user specified the setting. Otherwise snapshots and compaction may go by the size of the log in bytes.
  */
-export function isGiven(config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">, name: SnapshotSetting): boolean {
+export function isUserSpecified(
+  config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">,
+  name: SnapshotSetting,
+): boolean {
   return config[name] !== SNAPSHOT_DEFAULTS[name] || config.givenDefaults?.includes(name) === true;
 }
 
@@ -50,9 +53,9 @@ export function isGiven(config: Pick<MaybeFull, SnapshotSetting | "givenDefaults
  * Turns a completed configuration back into input for `completeConfig`, by removing the snapshot settings that the user
  * did not specify.
  */
-export function asGiven(full: MaybeFull): ReplicaConfig {
+export function toUserConfig(full: MaybeFull): ReplicaConfig {
   const { givenDefaults: _, ...config } = full;
-  for (const name of SNAPSHOT_SETTINGS) if (!isGiven(full, name)) delete config[name];
+  for (const name of SNAPSHOT_SETTINGS) if (!isUserSpecified(full, name)) delete config[name];
   return config;
 }
 
@@ -106,7 +109,7 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
   }
   checkLease(full);
   if (full.autoPromote !== undefined) {
-    const refusal = full.managed ? managedError(full.shardId) : checkLag(full.autoPromote, full);
+    const refusal = full.managed ? managedError(full.shardId) : checkPromotionLag(full.autoPromote, full);
     if (refusal !== undefined) throw refusal;
   }
   if (full.isWitness && full.isNonVoting) {
@@ -141,7 +144,7 @@ export function completePolicy(name: string, policy: AutoPromote): PromotionPoli
 }
 
 /** Returns an error if the automatic promotion policy allows a larger lag than a manually requested promotion does. */
-export function checkLag(policy: PromotionPolicy, config: FullReplicaConfig): OpError | undefined {
+export function checkPromotionLag(policy: PromotionPolicy, config: FullReplicaConfig): OpError | undefined {
   const { promotionMaxLagEntries: max } = config;
   if (policy.maxLagEntries <= max) return undefined;
   const what = `maxLagEntries is ${policy.maxLagEntries}, expected at most promotionMaxLagEntries, ${max}`;

@@ -13,7 +13,7 @@
  * - An empty log accepts any command, so no command is too large.
  * - A log that makes no progress still accepts a command now and then, because its entries may have been lost.
  */
-import type { CallTime } from "../../../shared/types/capacity.js";
+import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
 /** Limiting can begin when entries take this long. Under a steep overload, a later beginning would waste much work. */
@@ -90,7 +90,7 @@ interface Batch {
   readonly beganMs: TimeMs;
 }
 
-export class LogWindow {
+export class LogAdmissionWindow {
   readonly #owner: WindowOwner;
   /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
@@ -152,7 +152,7 @@ export class LogWindow {
    * True if a command of this size may enter the log now, false if it must wait. `stretch` multiplies the limit for
    * this command.
    */
-  hasRoom({ timeoutMs, deadlineMs }: CallTime, size: number, nowMs: TimeMs, stretch = 1): boolean {
+  hasRoom({ timeoutMs, deadlineMs }: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
     const isOverloaded = nowMs < this.#overloadEndMs;
     const oldest = this.#batches[0];
     const delayMs = oldest === undefined ? 0 : Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);

@@ -3,7 +3,7 @@ import type { ErrorCode } from "../../../shared/errors.js";
 import type { DataSetId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 
 /** The data directory of a replica on another host. A replica never moves to another directory. */
-export interface ReplicaOrigin {
+export interface ReplicaDataDirRecord {
   readonly dataSetId: DataSetId;
   /**
    * Lineage of the replica's membership when it was recorded. Only a recovery from a lost quorum, which raises the
@@ -14,9 +14,9 @@ export interface ReplicaOrigin {
   readonly saved: boolean;
 }
 
-export interface PeerMemory {
+export interface PeerRecordStore {
   /** Returns the data directory recorded for the replica; undefined if this host never got a message from it. */
-  originOf(shardId: ShardId, replicaId: ReplicaId): ReplicaOrigin | undefined;
+  originOf(shardId: ShardId, replicaId: ReplicaId): ReplicaDataDirRecord | undefined;
   /**
    * Records the replica's data directory, and resolves when the record is durable. Rejects with DL_ERR_SYSTEM_BUSY if
    * too many replicas are recorded, with DL_ERR_DISK_FULL, or with an error of the disk. The call can then be repeated.

@@ -3,10 +3,10 @@
 import type { Env, Logger } from "../../../shared/env/env.js";
 import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
-import type { Slicer } from "../../../shared/scheduling/slicer.js";
+import type { TimeSlicer } from "../../../shared/scheduling/slicer.js";
 import type { ChangeBudget } from "../../../shared/types/change-budget.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
-import type { SharedByStores } from "../../../shared/types/storage.js";
+import type { SharedStoreResources } from "../../../shared/types/storage.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import type { MachinePlace } from "../../rsm/state-machine.js";
 import type { SnapshotStore } from "../../rsm/types.js";
@@ -14,10 +14,10 @@ import type { Transport } from "../../transport/port.js";
 import type { HostWatch } from "../quiesce/host-watch.js";
 import type { EventSink } from "./events.js";
 import type { LeaderlessShards } from "./leaderless.js";
-import type { DirectoryRefusal, PeerMemory } from "./peer-memory.js";
+import type { DirectoryRefusal, PeerRecordStore } from "./peer-memory.js";
 import type { RateLimit } from "./rate-limit.js";
 import type { LatencyMeters } from "./request-latency.js";
-import type { Sequences } from "./request-sequences.js";
+import type { RequestSequenceStore } from "./request-sequences.js";
 import type { SendSlots } from "./send-slots.js";
 import type { WalQueue } from "./wal-queue.js";
 
@@ -29,14 +29,14 @@ export interface EngineOptions {
   readonly logDb: LogDb;
   readonly transport: Transport;
   readonly snapshots: SnapshotStore;
-  readonly machines: MachinePlaces;
+  readonly machines: StateMachineDirectoryStore;
   /** Limits for all snapshot streams together, in bytes per second; 0 = no limit. */
   readonly snapshotRates: { readonly sendBytesPerSecond: number; readonly receiveBytesPerSecond: number };
   /** Length of a tick in milliseconds. */
   readonly rttMs: number;
   /** Incarnation of this host: a counter of its starts. */
   readonly incarnation: number;
-  readonly peers: PeerMemory;
+  readonly peers: PeerRecordStore;
   /** Set if peers refused this data directory at an earlier start. No replica runs then. */
   readonly refusal?: DirectoryRefusal | undefined;
   /** Called when the log has failed. The sockets are closed already, and the outcome of pending requests is unknown. */
@@ -47,7 +47,7 @@ export interface EngineOptions {
 }
 
 /** Directories of on-disk state machines. */
-export interface MachinePlaces {
+export interface StateMachineDirectoryStore {
   /** Creates the directory of this replica if necessary, and resolves to it. */
   prepare(key: ReplicaKey): Promise<MachinePlace>;
   remove(key: ReplicaKey): Promise<void>;
@@ -97,16 +97,16 @@ export interface ReplicaPorts {
   readonly rttMs: number;
   readonly hosts: HostWatch;
   readonly leaderless: LeaderlessShards;
-  readonly slicer: Slicer;
+  readonly slicer: TimeSlicer;
   readonly diskChanges: ChangeBudget;
-  readonly diskShared: SharedByStores;
+  readonly diskShared: SharedStoreResources;
   readonly sendSlots: SendSlots;
   readonly sendRate: RateLimit;
   readonly restoreRate: RateLimit;
-  readonly peers: PeerMemory;
+  readonly peers: PeerRecordStore;
   /** One block builder shared by all replicas. Every use is synchronous and leaves it empty. */
   readonly builder: BlockBuilder;
-  readonly sequences: Sequences;
+  readonly sequences: RequestSequenceStore;
   readonly events: EventSink;
   readonly notifyCommit: boolean;
   readonly latency: LatencyMeters;

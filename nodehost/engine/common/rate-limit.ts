@@ -20,7 +20,7 @@ const SLOWDOWN_MAX = 8;
 
 /**
  * Throttles all snapshot streams of one direction together. The rate is fixed, but the more the host's clients are
- * delayed, the longer the next chunk waits. That protects disk and network; the `Slicer` protects the event loop.
+ * delayed, the longer the next chunk waits. That protects disk and network; the `TimeSlicer` protects the event loop.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;

@@ -5,7 +5,7 @@
  */
 import type { ReplicaKey } from "../../logdb/port.js";
 
-export class Sequences {
+export class RequestSequenceStore {
   readonly #next = new Map<string, number>();
 
   /** Returns the first request sequence number that a starting replica may use. */

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
-import { BOOTSTRAP, hard, logText, makeBlock, makeSnapshot, settle } from "../../testkit/logdb/support.js";
+import { BOOTSTRAP, hardStateOf, logText, makeBlock, makeSnapshot, settle } from "../../testkit/logdb/support.js";
 import { APPEND_BYTES, mergeUpdates, WalQueue } from "./wal-queue.js";
 
 const KEY = { shardId: 7, replicaId: 3 };
@@ -15,32 +15,32 @@ const START: LogUpdate = {
   ...KEY,
   bootstrap: BOOTSTRAP,
   blocks: [makeBlock(7, 1, 1, { count: 4 })],
-  hardState: hard(1, 2),
+  hardState: hardStateOf(1, 2),
 };
 
 /** A small example of every kind of update. The test tries them in every order that the log accepts. */
 function changes(): LogUpdate[] {
   const list: LogUpdate[] = [
-    { ...KEY, hardState: hard(2, 2, 1) },
+    { ...KEY, hardState: hardStateOf(2, 2, 1) },
     { ...KEY, bootstrap: { ...BOOTSTRAP, app: "other" } },
     { ...KEY, remove: true },
   ];
   for (const first of [3, 4, 5, 6, 9]) {
     for (const count of [1, 3]) {
-      list.push({ ...KEY, blocks: [makeBlock(7, first, 2, { count })], hardState: hard(2, 3) });
+      list.push({ ...KEY, blocks: [makeBlock(7, first, 2, { count })], hardState: hardStateOf(2, 3) });
     }
   }
   const two = [makeBlock(7, 5, 2), makeBlock(7, 6, 3, { count: 2 })];
-  list.push({ ...KEY, blocks: two, hardState: hard(3, 4) });
+  list.push({ ...KEY, blocks: two, hardState: hardStateOf(3, 4) });
   list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 2, 1), reset: false }, compactTo: 2 });
   list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 4, 1), reset: false }, compactTo: 1 });
   list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 5, 2), reset: false }, compactTo: 5 });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 8, 3), reset: true }, hardState: hard(3, 8) });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 8, 3), reset: true }, hardState: hardStateOf(3, 8) });
   list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 8, 3), reset: false }, compactTo: 8 });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 20, 4), reset: true }, hardState: hard(4, 20) });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 20, 4), reset: true }, hardState: hardStateOf(4, 20) });
   const after = [makeBlock(7, 9, 4, { count: 2 })];
   const meta = makeSnapshot(7, 8, 3);
-  list.push({ ...KEY, snapshot: { meta, reset: true }, blocks: after, hardState: hard(4, 8) });
+  list.push({ ...KEY, snapshot: { meta, reset: true }, blocks: after, hardState: hardStateOf(4, 8) });
   return list;
 }
 
@@ -128,7 +128,7 @@ function setup() {
   const done: string[] = [];
   const queue = new WalQueue(log.db, (error) => errors.push(error));
   const add = (shardId: number, term: number, name: string): void =>
-    queue.add({ shardId, replicaId: 1, hardState: hard(term, 0) }, () => done.push(name), {
+    queue.add({ shardId, replicaId: 1, hardState: hardStateOf(term, 0) }, () => done.push(name), {
       failed: (error) => done.push(`${name} failed: ${error instanceof OpError ? error.code : String(error)}`),
     });
   return { log, errors, done, queue, add };
@@ -225,7 +225,7 @@ test("a full disk: all updates are kept in order, retried at each tick, and repo
 test("a full disk: updates without entries are written at once, the others when there is space", async () => {
   const { log, errors, done, queue, add } = setup();
   const blocks = [makeBlock(1, 1, 1)];
-  queue.add({ shardId: 1, replicaId: 1, blocks, hardState: hard(1, 0) }, () => done.push("entries"));
+  queue.add({ shardId: 1, replicaId: 1, blocks, hardState: hardStateOf(1, 0) }, () => done.push("entries"));
   add(2, 5, "vote");
   queue.start();
   await log.fail(new OpError("DL_ERR_DISK_FULL"));
@@ -244,7 +244,7 @@ test("a full disk: updates without entries are written at once, the others when 
 
 test("an update that must not wait for space is refused when the disk is full, and reported", async () => {
   const { log, done, queue, add } = setup();
-  const update = { shardId: 9, replicaId: 1, bootstrap: BOOTSTRAP, hardState: hard(0, 0) };
+  const update = { shardId: 9, replicaId: 1, bootstrap: BOOTSTRAP, hardState: hardStateOf(0, 0) };
   const failed = (error: unknown): void => {
     done.push(error instanceof OpError ? error.code : "?");
   };

@@ -10,9 +10,9 @@
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
-import type { HasRoom, LogRoom } from "../../logdb/types.js";
+import type { LogSpaceState, ReportsLogSpace } from "../../logdb/types.js";
 import { FlushCost } from "./flush-cost.js";
-import { LogWindow } from "./log-window.js";
+import { LogAdmissionWindow } from "./log-window.js";
 
 export interface AppendOptions {
   /** Called instead of `durable` if the append failed permanently, or if `refuseWhenFull` applies. */
@@ -91,8 +91,8 @@ class Waiting implements ReplicaKey {
 class Batch {
   readonly list: Waiting[] = [];
   /**
-   * The position to pass to `LogWindow.leave` once this batch is durable. 0 if the batch contains only some of the
-   * waiting updates.
+   * The position to pass to `LogAdmissionWindow.leave` once this batch is durable. 0 if the batch contains only some of
+   * the waiting updates.
    */
   position = 0;
   /** The size of the entries. Set by `cut`. */
@@ -201,9 +201,9 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 export class WalQueue {
   /** Admission control for the host's log (log-window.ts). It times entries from `start` until they are durable. */
   readonly flushCost = new FlushCost();
-  readonly window = new LogWindow("host");
+  readonly window = new LogAdmissionWindow("host");
   readonly #now: () => TimeMs;
-  readonly #logDb: Pick<LogDb, "append"> & HasRoom;
+  readonly #logDb: Pick<LogDb, "append"> & ReportsLogSpace;
   readonly #onError: (error: unknown) => void;
   readonly #onSettled: (hasWaiting: boolean) => void;
   #waiting = new Batch();
@@ -224,7 +224,7 @@ export class WalQueue {
    * `window`.
    */
   constructor(
-    logDb: Pick<LogDb, "append"> & HasRoom,
+    logDb: Pick<LogDb, "append"> & ReportsLogSpace,
     onError: (error: unknown) => void,
     onSettled: (hasWaiting: boolean) => void = () => {},
     now: () => TimeMs = () => 0,
@@ -245,7 +245,7 @@ export class WalQueue {
     return this.#diskFull;
   }
 
-  get room(): LogRoom {
+  get room(): LogSpaceState {
     return this.#diskFull ? "none" : (this.#logDb.room?.() ?? "ample");
   }
 

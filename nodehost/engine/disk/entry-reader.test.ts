@@ -5,14 +5,14 @@ import { OpError } from "../../../shared/errors.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
-import { BOOTSTRAP, hard, makeBlock, settle } from "../../testkit/logdb/support.js";
+import { BOOTSTRAP, hardStateOf, makeBlock, settle } from "../../testkit/logdb/support.js";
 import { AsyncLogReader } from "./entry-reader.js";
 
 const KEY = { shardId: 7, replicaId: 3 };
 
 async function setup(blocks: readonly EntryBlock[]) {
   const db = createMemoryLogDb();
-  await db.append([{ ...KEY, bootstrap: BOOTSTRAP, blocks, hardState: hard(1, 0) }]);
+  await db.append([{ ...KEY, bootstrap: BOOTSTRAP, blocks, hardState: hardStateOf(1, 0) }]);
   const reported = { fetched: 0, errors: [] as unknown[], reads: 0 };
   const counting: LogDb = Object.create(db, {
     read: {
@@ -61,7 +61,7 @@ test("entries that were rewritten after the read are not returned (P27)", async 
   const { db, reader, reported } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
   await settle();
-  await db.append([{ ...KEY, blocks: [makeBlock(7, 4, 3, { count: 1 })], hardState: hard(3, 3) }]);
+  await db.append([{ ...KEY, blocks: [makeBlock(7, 4, 3, { count: 1 })], hardState: hardStateOf(3, 3) }]);
   assert.equal(reader.slice(2, 4, 1_000_000), "pending");
   await settle();
   assert.equal(reported.fetched, 2);

@@ -14,7 +14,7 @@ export interface CompactionRequest extends ReplicaKey {
  * still have left some. Resolves to the last index that those compactions removed. Rejects with DL_ERR_REJECTED if
  * there was no unused space either.
  */
-export async function returnDiskOnly({ logDb }: ReplicaPorts, request: CompactionRequest): Promise<Index> {
+export async function releaseUnusedLogSpace({ logDb }: ReplicaPorts, request: CompactionRequest): Promise<Index> {
   const { shardId, replicaId, first } = request;
   const before = logDb.metrics().diskBytes;
   await logDb.returnDisk();

@@ -3,16 +3,16 @@
  * the shard. An open connection would prove less, because a frozen host keeps its connections.
  */
 
-import { HostMessageType, type RecallMessage, type RecallRespMessage } from "../../../shared/raft/message.js";
+import { HostMessageType, type IdentityQueryMessage, type IdentityRespMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { ReplicaPorts } from "../common/ports.js";
-import type { Newcomer } from "./identity-check.js";
+import type { IdentityCheckedReplica } from "./identity-check.js";
 
 const RETRY_MS = 200;
 const NONCE_BOUND = 2 ** 48;
 
 export interface HostProbe {
-  readonly asker: Pick<Newcomer, "shardId" | "replicaId" | "raft">;
+  readonly asker: Pick<IdentityCheckedReplica, "shardId" | "replicaId" | "raft">;
   readonly replicaId: ReplicaId;
   readonly target: Target;
   readonly deadlineMs: TimeMs;
@@ -21,7 +21,7 @@ export interface HostProbe {
 }
 
 interface OpenProbe extends HostProbe {
-  readonly query: RecallMessage;
+  readonly query: IdentityQueryMessage;
   retryAtMs: TimeMs;
 }
 
@@ -46,7 +46,7 @@ export class HostProbes {
     this.#ask(open, env.now());
   }
 
-  onAnswer({ nonce }: RecallRespMessage): void {
+  onAnswer({ nonce }: IdentityRespMessage): void {
     this.#end(nonce, true);
   }
 

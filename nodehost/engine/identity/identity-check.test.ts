@@ -5,13 +5,13 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import {
   HostMessageType,
-  type RecallMessage,
-  type RecallVerdict,
+  type IdentityQueryMessage,
+  type IdentityVerdict,
   type WireMessage,
 } from "../../../shared/raft/message.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { Hello } from "../../transport/port.js";
-import { IdentityCheck, type IntroductionKind, type Newcomer } from "./identity-check.js";
+import { IdentityCheck, type IdentityCheckedReplica, type IdentityCheckKind } from "./identity-check.js";
 
 const SHARD = 4;
 const T = 500;
@@ -40,11 +40,11 @@ class Start {
   readonly proven: boolean[] = [];
   admittedMs = -1;
   fault = "";
-  readonly newcomer: Newcomer;
+  readonly newcomer: IdentityCheckedReplica;
   readonly identityCheck: IdentityCheck;
   removed = new Set<number>();
 
-  constructor(voters: number, kind: IntroductionKind) {
+  constructor(voters: number, kind: IdentityCheckKind) {
     const members = new Map(Array.from({ length: voters }, (_, i) => [i + 1, target(i + 1)]));
     const env = { ...createRealEnv({ logger: silentLogger }), now: () => this.nowMs, metrics: noMetrics };
     const start = this;
@@ -93,11 +93,11 @@ class Start {
     return this.recalls()[0]?.nonce ?? 0;
   }
 
-  recalls(): RecallMessage[] {
+  recalls(): IdentityQueryMessage[] {
     return this.sent.map(({ message }) => message).filter((m) => m.type === HostMessageType.IdentityQuery);
   }
 
-  answer(from: number, verdict: RecallVerdict, nonce = this.nonce): void {
+  answer(from: number, verdict: IdentityVerdict, nonce = this.nonce): void {
     const type = HostMessageType.RecallResp;
     const message = { type, shardId: SHARD, from, to: 1, term: 0, lineage: 0, nonce, verdict } as const;
     this.identityCheck.onAnswer(helloOf(from), message);

@@ -7,7 +7,7 @@
 
 import { backoffMs } from "../../../shared/backoff.js";
 import type { ErrorCode } from "../../../shared/errors.js";
-import { HostMessageType, type RecallRespMessage, type WireMessage } from "../../../shared/raft/message.js";
+import { HostMessageType, type IdentityRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { Hello } from "../../transport/port.js";
@@ -22,7 +22,7 @@ const LONG_WAIT_MS = 5_000;
 const NONCE_BOUND = 2 ** 48;
 
 /** The part of a replica that the identity check needs. */
-export interface Newcomer {
+export interface IdentityCheckedReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly working: boolean;
@@ -48,12 +48,12 @@ export interface Newcomer {
  *   connection in that time, and then the whole directory is refused (Engine.refuseDirectory).
  * - free: the replica takes part immediately. The other members only learn its data directory.
  */
-export type IntroductionKind = "unproven" | "again" | "free";
+export type IdentityCheckKind = "unproven" | "again" | "free";
 
 interface Introduction {
-  readonly replica: Newcomer;
+  readonly replica: IdentityCheckedReplica;
   /** Why the replica must wait. "free": it already takes part. */
-  kind: IntroductionKind;
+  kind: IdentityCheckKind;
   readonly nonce: number;
   readonly sinceMs: TimeMs;
   /** Members that have not answered. */
@@ -68,14 +68,14 @@ interface Introduction {
   isReported: boolean;
 }
 
-export interface IntroductionsOptions {
+export interface IdentityCheckOptions {
   readonly ports: Pick<ReplicaPorts, "env" | "logger" | "peers" | "send">;
-  readonly replica: (shardId: ShardId) => Newcomer | undefined;
+  readonly replica: (shardId: ShardId) => IdentityCheckedReplica | undefined;
   readonly flush: () => void;
 }
 
 export class IdentityCheck {
-  readonly #options: IntroductionsOptions;
+  readonly #options: IdentityCheckOptions;
   readonly #open = new Map<ShardId, Introduction>();
   #dueMs: TimeMs = Number.POSITIVE_INFINITY;
   /** Number of restarted replicas (kind "again") that are still waiting for answers. */
@@ -83,12 +83,12 @@ export class IdentityCheck {
   readonly #askedWaiters: (() => void)[] = [];
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: IntroductionsOptions) {
+  constructor(options: IdentityCheckOptions) {
     this.#options = options;
   }
 
   /** Starts the identity check of a replica that is about to run. `members` are all members that it knows of. */
-  begin(replica: Newcomer, members: ReadonlyMap<ReplicaId, Target>, kind: IntroductionKind): void {
+  begin(replica: IdentityCheckedReplica, members: ReadonlyMap<ReplicaId, Target>, kind: IdentityCheckKind): void {
     const others = new Map(members);
     others.delete(replica.replicaId);
     if (others.size === 0) {
@@ -106,7 +106,7 @@ export class IdentityCheck {
    * Sends an identity query to a member that may not know this replica yet, so that it records the replica's data
    * directory.
    */
-  introduce(replica: Newcomer, replicaId: ReplicaId, target: Target): void {
+  introduce(replica: IdentityCheckedReplica, replicaId: ReplicaId, target: Target): void {
     if (replicaId === replica.replicaId || !replica.working) return;
     const open = this.#open.get(replica.shardId);
     if (open?.replica !== replica) {
@@ -120,14 +120,14 @@ export class IdentityCheck {
   }
 
   /** Called when the replica has stopped or failed. */
-  end(replica: Newcomer): void {
+  end(replica: IdentityCheckedReplica): void {
     const open = this.#open.get(replica.shardId);
     if (open?.replica !== replica) return;
     this.#open.delete(replica.shardId);
     this.#free(open);
   }
 
-  onAnswer(from: Hello, answer: RecallRespMessage): void {
+  onAnswer(from: Hello, answer: IdentityRespMessage): void {
     const replica = this.#options.replica(answer.shardId);
     if (replica?.replicaId !== answer.to || !replica.working) return;
     const open = this.#open.get(answer.shardId);
@@ -196,7 +196,7 @@ export class IdentityCheck {
     }
   }
 
-  #add(replica: Newcomer, waiting: Map<ReplicaId, Target>, kind: IntroductionKind): Introduction {
+  #add(replica: IdentityCheckedReplica, waiting: Map<ReplicaId, Target>, kind: IdentityCheckKind): Introduction {
     const nonce = 1 + Math.floor(this.#options.ports.env.random.next() * (NONCE_BOUND - 1));
     const untried = new Set(waiting.keys());
     const sinceMs = this.#now();
@@ -265,7 +265,7 @@ export class IdentityCheck {
     replica.admit(this.#now());
   }
 
-  #prove(replica: Newcomer): void {
+  #prove(replica: IdentityCheckedReplica): void {
     const { peers, logger } = this.#options.ports;
     const { shardId, replicaId } = replica;
     // Do not wait for this write. If it is lost, the next start asks the members again, which is harmless.
@@ -274,7 +274,7 @@ export class IdentityCheck {
       .catch((error: unknown) => logger.warn({ error }, "could not record the identity check"));
   }
 
-  #refuse(replica: Newcomer, from: Hello, what: string): void {
+  #refuse(replica: IdentityCheckedReplica, from: Hello, what: string): void {
     const who = `host ${from.hostId} at ${from.raftAddress}`;
     const todo = "remove this member from the shard and add one under a new replica id";
     replica.fence(`${who} ${what}, so what it voted and acknowledged is lost here; ${todo}`, "DL_ERR_DATA_LOST");

@@ -11,7 +11,7 @@ import { settled } from "../../../test/kit/virtual-world.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
 import type { Hello } from "../../transport/port.js";
-import { PeerDataDirs, type Resident } from "./peer-data-dirs.js";
+import { type LocalReplicaView, PeerDataDirs } from "./peer-data-dirs.js";
 
 const SHARD = 4;
 
@@ -49,7 +49,7 @@ class World {
   readonly writes: { readonly done: () => void; readonly fail: () => void }[] = [];
   readonly delivered: Message[] = [];
   readonly sent: WireMessage[] = [];
-  resident: Resident | undefined;
+  resident: LocalReplicaView | undefined;
   readonly logDb: LogDb;
   readonly peerDataDirs: PeerDataDirs;
 

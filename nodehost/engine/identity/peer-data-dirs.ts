@@ -7,9 +7,9 @@ import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import {
   HostMessageType,
+  type IdentityQueryMessage,
+  type IdentityVerdict,
   type Message,
-  type RecallMessage,
-  type RecallVerdict,
   type WireMessage,
 } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
@@ -22,14 +22,14 @@ import type { ReplicaPorts } from "../common/ports.js";
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
-export interface Resident {
+export interface LocalReplicaView {
   readonly replicaId: ReplicaId;
   readonly raft: { readonly membership: Pick<Membership, "lineage" | "removed"> };
 }
 
-export interface OriginsOptions {
+export interface PeerDataDirsOptions {
   readonly ports: Pick<ReplicaPorts, "env" | "logger" | "logDb" | "peers" | "send">;
-  readonly replica: (shardId: ShardId) => Resident | undefined;
+  readonly replica: (shardId: ShardId) => LocalReplicaView | undefined;
   /** Delivers a message that was buffered until its sender's data directory was recorded. */
   readonly deliver: (from: Hello, message: Message) => void;
   /** Flushes the messages that were passed to `ports.send`, without waiting for the engine's next turn. */
@@ -44,7 +44,7 @@ export interface OriginsOptions {
  *   the leader.
  */
 export class PeerDataDirs {
-  readonly #options: OriginsOptions;
+  readonly #options: PeerDataDirsOptions;
   /** Messages of replicas whose directory is being recorded. */
   readonly #held = new Map<string, Message[]>();
   readonly #noticedAtMs = new Map<string, TimeMs>();
@@ -52,7 +52,7 @@ export class PeerDataDirs {
   readonly #shardsSeen: Set<ShardId>;
   readonly #refused: { add(value?: number): void };
 
-  constructor(options: OriginsOptions) {
+  constructor(options: PeerDataDirsOptions) {
     this.#options = options;
     const { logDb, env } = options.ports;
     this.#shardsSeen = shardsOf(logDb);
@@ -96,10 +96,10 @@ export class PeerDataDirs {
   }
 
   /** Answers an IdentityQuery when its sender is durably recorded. */
-  answer(from: Hello, identityQuery: RecallMessage): void {
+  answer(from: Hello, identityQuery: IdentityQueryMessage): void {
     const { shardId, from: replicaId, to, nonce, lineage } = identityQuery;
     const { peers, logger } = this.#options.ports;
-    const reply = (verdict: RecallVerdict): void => this.#reply(from, identityQuery, nonce, verdict);
+    const reply = (verdict: IdentityVerdict): void => this.#reply(from, identityQuery, nonce, verdict);
     const origin = peers.originOf(shardId, replicaId);
     const isOther = origin !== undefined && origin.dataSetId !== from.dataSetId;
     if (isOther && lineage <= origin.lineage) {
@@ -175,7 +175,7 @@ export class PeerDataDirs {
     this.#options.ports.logger.warn(what, "a replica that lost its data directory is refused");
   }
 
-  #reply(from: Hello, { shardId, from: to, to: own }: WireMessage, nonce: number, verdict: RecallVerdict): void {
+  #reply(from: Hello, { shardId, from: to, to: own }: WireMessage, nonce: number, verdict: IdentityVerdict): void {
     const target: Target = from.hostId;
     const lineage = this.#options.replica(shardId)?.raft.membership.lineage ?? 0;
     this.#options.ports.send(target, {

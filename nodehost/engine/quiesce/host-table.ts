@@ -3,14 +3,14 @@
  * Invariant: a host is remembered only as long as a member's target refers to it, so that unknown hosts cannot fill the
  * memory.
  */
-import { NONE } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../../shared/lazy-list.js";
 import { PULSE_GROUPS } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";
 import type { Hello } from "../../transport/port.js";
-import { RestRows } from "./quiesced-shards.js";
+import { QuiescedShardSet } from "./quiesced-shards.js";
 
 export const NO_MEMBERS = emptyMembership();
 
@@ -20,38 +20,38 @@ export interface WatchedReplica extends ReplicaKey {
   readonly raft: RaftCore;
   readonly serving: boolean;
   readonly electionTimeoutMs: TimeMs;
-  readonly watched: Watched;
+  readonly watched: HostWatchState;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(): void;
 }
 
 /** One period in which a replica is quiesced. */
-export interface Rest {
+export interface QuiescedPeriod {
   /**
    * The hosts in whose `led` or `followed` set the replica is listed. `links` are the targets of the members that were
    * silent when the shard quiesced.
    */
   hosts: readonly KnownHost[];
-  links: readonly Link[];
+  links: readonly MemberTarget[];
   /** Time at which packing.ts first saw the replica quiesced. */
   seenMs: TimeMs | undefined;
 }
 
 /** The state that `HostWatch` keeps for one replica. */
-export class Watched {
+export class HostWatchState {
   membership: Membership = NO_MEMBERS;
   /** True if the configuration of the replica allows quiescence. */
   wants = false;
   /** Members to which this leader sent Quiesce when it last quiesced. */
-  notified: readonly ReplicaId[] = NONE;
+  notified: readonly ReplicaId[] = EMPTY_LIST;
   /** Set while `HostWatch` has the replica registered as quiesced. */
-  rest: Rest | undefined;
+  rest: QuiescedPeriod | undefined;
   /** True while the replica is queued to be woken. */
   waking = false;
 }
 
 /** A target (a host id or address) at which the shards of this host have other members. */
-export interface Link {
+export interface MemberTarget {
   readonly target: Target;
   /** Number of replicas here with a member at the target, and how many of these may quiesce. */
   members: number;
@@ -64,7 +64,7 @@ export interface Link {
 export class KnownHost {
   readonly hostId: HostId;
   readonly address: string;
-  readonly links = new Set<Link>();
+  readonly links = new Set<MemberTarget>();
   incarnation: number;
   heardMs: TimeMs;
   /** Time at which the host's last restart was noticed. */
@@ -78,8 +78,8 @@ export class KnownHost {
   /** Sequence number of the last digest of quiesced shards that was sent to that host. */
   notified = 0;
   /** Quiesced shards led here with a member on that host, and quiesced shards led there with a member here. */
-  readonly led = new RestRows<WatchedReplica>();
-  readonly followed = new RestRows<WatchedReplica>();
+  readonly led = new QuiescedShardSet<WatchedReplica>();
+  readonly followed = new QuiescedShardSet<WatchedReplica>();
   /** For each group of shards, when that host's digest of its quiesced shards last matched `followed`. */
   readonly rightMs = new Float64Array(PULSE_GROUPS).fill(Number.NEGATIVE_INFINITY);
 
@@ -104,7 +104,7 @@ export class KnownHost {
  * Maps the targets of members to hosts. A target is a host id or an address, so several targets can be the same host.
  */
 export class HostTable {
-  readonly #links = new Map<Target, Link>();
+  readonly #links = new Map<Target, MemberTarget>();
   readonly #hosts = new Map<HostId, KnownHost>();
   readonly #hostAt: (target: Target) => HostId | undefined;
   /** Called when a host was restarted or replaced, or shares no shard any more. */
@@ -122,7 +122,7 @@ export class HostTable {
     this.#onReturned = onReturned;
   }
 
-  links(): IterableIterator<Link> {
+  links(): IterableIterator<MemberTarget> {
     return this.#links.values();
   }
 
@@ -134,7 +134,7 @@ export class HostTable {
     return this.#hosts.has(hostId);
   }
 
-  link(target: Target): Link | undefined {
+  link(target: Target): MemberTarget | undefined {
     return this.#links.get(target);
   }
 
@@ -155,7 +155,7 @@ export class HostTable {
   }
 
   /** Returns the host at the link's target, if it is known, and stores it in the link. */
-  bind(link: Link): KnownHost | undefined {
+  bind(link: MemberTarget): KnownHost | undefined {
     if (link.host !== undefined) return link.host;
     const id = this.#hostAt(link.target);
     for (const host of this.#hosts.values()) {

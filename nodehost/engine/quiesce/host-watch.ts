@@ -9,15 +9,22 @@
  * - A quiesced follower is in the rows kept for its leader's host, or is being woken.
  * - Rows change only in `track`, which runs after every turn (turn.ts) and every heartbeat.
  */
-import { appended, NONE } from "../../../shared/lazy-list.js";
+import { copyAndAppend, EMPTY_LIST } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
+import { type HostPulse, PULSE_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, targetOf } from "../../../shared/types/membership.js";
-import type { MemberHost, PeerStatus, RaftStatus } from "../../raft/types.js";
+import type { MemberHostLiveness, PeerStatus, RaftStatus } from "../../raft/types.js";
 import type { Hello, Transport } from "../../transport/port.js";
-import { HostTable, type KnownHost, type Link, NO_MEMBERS, type Rest, type WatchedReplica } from "./host-table.js";
-import { groupOf } from "./quiesced-shards.js";
+import {
+  HostTable,
+  type KnownHost,
+  type MemberTarget,
+  NO_MEMBERS,
+  type QuiescedPeriod,
+  type WatchedReplica,
+} from "./host-table.js";
+import { digestGroupOf } from "./quiesced-shards.js";
 
 const PULSES_PER_TIMEOUT = 5;
 const NO_SUMS = new Uint32Array(2 * PULSE_GROUPS);
@@ -113,14 +120,14 @@ export class HostWatch {
 
   /** Quiesces the shard of this leader if possible. Returns whether it did. */
   rest(replica: WatchedReplica, nowMs: TimeMs): boolean {
-    let notified: readonly ReplicaId[] = NONE;
-    const hostOf = (id: ReplicaId): MemberHost => {
+    let notified: readonly ReplicaId[] = EMPTY_LIST;
+    const hostOf = (id: ReplicaId): MemberHostLiveness => {
       const host = this.#hostOf(replica, id);
       if (host === undefined || nowMs - Math.max(host.heardMs, this.#stalledMs) >= replica.electionTimeoutMs) {
         return "silent";
       }
       if (!host.pulsing) return "heard";
-      notified = appended(notified, id);
+      notified = copyAndAppend(notified, id);
       return "watching";
     };
     if (!replica.raft.quiesce(nowMs, hostOf)) return false;
@@ -138,7 +145,7 @@ export class HostWatch {
     if (!raft.quiesced) return;
     if (raft.role !== "leader") {
       const [host] = watched.rest?.hosts ?? [];
-      if (host !== undefined) raft.heardAtRest(raft.leaderId, host.rightMs[groupOf(shardId)] ?? 0);
+      if (host !== undefined) raft.heardAtRest(raft.leaderId, host.rightMs[digestGroupOf(shardId)] ?? 0);
       return;
     }
     for (const id of watched.notified) {
@@ -175,7 +182,7 @@ export class HostWatch {
   #settle(replica: WatchedReplica): void {
     const { raft, watched, shardId, replicaId } = replica;
     const { term, leaderId } = raft;
-    const rest: Rest = { hosts: NONE, links: NONE, seenMs: undefined };
+    const rest: QuiescedPeriod = { hosts: EMPTY_LIST, links: EMPTY_LIST, seenMs: undefined };
     this.#resting += 1;
     watched.rest = rest;
     if (raft.role !== "leader") {
@@ -184,7 +191,7 @@ export class HostWatch {
       if (host === undefined || host.silent) this.#wake(replica, host !== undefined);
       if (host === undefined) return;
       host.followed.add({ shardId, term, leaderId, memberId: replicaId }, replica, 0);
-      rest.hosts = appended(rest.hosts, host);
+      rest.hosts = copyAndAppend(rest.hosts, host);
       return;
     }
     for (const [memberId] of membersOf(watched.membership)) {
@@ -193,10 +200,10 @@ export class HostWatch {
       const host = watched.notified.includes(memberId) ? this.#table.bind(link) : undefined;
       if (host === undefined) {
         link.left.add(replica);
-        rest.links = appended(rest.links, link);
+        rest.links = copyAndAppend(rest.links, link);
       } else {
         host.led.add({ shardId, term, leaderId, memberId }, replica, this.#sequence + 1);
-        rest.hosts = appended(rest.hosts, host);
+        rest.hosts = copyAndAppend(rest.hosts, host);
       }
     }
   }
@@ -212,7 +219,7 @@ export class HostWatch {
     this.#resting -= 1;
   }
 
-  #linkOf(replica: WatchedReplica, id: ReplicaId): Link | undefined {
+  #linkOf(replica: WatchedReplica, id: ReplicaId): MemberTarget | undefined {
     const target = targetOf(replica.raft.membership, id);
     return target === undefined ? undefined : this.#table.link(target);
   }
@@ -358,7 +365,7 @@ export class HostWatch {
     if (stale.length > 0) this.#answer(host, { kind: "stale", rows: stale });
   }
 
-  #onStale(host: KnownHost, rows: readonly RestRow[]): void {
+  #onStale(host: KnownHost, rows: readonly QuiescentShardRow[]): void {
     for (const row of rows) {
       const replica = host.followed.ownerOf(row);
       if (replica !== undefined) this.#wake(replica, false);

@@ -1,26 +1,26 @@
-/** RestRows: incremental sums equal recalculated ones, and differences between two hosts are found. */
+/** QuiescedShardSet: incremental sums equal recalculated ones, and differences between two hosts are found. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
+import { PULSE_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { groupOf, RestRows } from "./quiesced-shards.js";
+import { digestGroupOf, QuiescedShardSet } from "./quiesced-shards.js";
 
 const ALL_GROUPS = (1 << PULSE_GROUPS) - 1;
 
-function row(shardId: number, over: Partial<RestRow> = {}): RestRow {
+function row(shardId: number, over: Partial<QuiescentShardRow> = {}): QuiescentShardRow {
   return { shardId, term: 3, leaderId: 1, memberId: 2, ...over };
 }
 
-function rowsOf(...rows: readonly RestRow[]): RestRows<string> {
-  const set = new RestRows<string>();
+function rowsOf(...rows: readonly QuiescentShardRow[]): QuiescedShardSet<string> {
+  const set = new QuiescedShardSet<string>();
   for (const r of rows) set.add(r, `s${r.shardId}`, 1);
   return set;
 }
 
 test("sums depend only on the rows, not on their history", () => {
   const random = seededRandom(3);
-  const set = new RestRows<string>();
-  const now = new Map<number, RestRow>();
+  const set = new QuiescedShardSet<string>();
+  const now = new Map<number, QuiescentShardRow>();
   for (let step = 0; step < 5_000; step++) {
     const shardId = 1 + random.int(200);
     if (random.next() < 0.5) {
@@ -41,24 +41,34 @@ test("sums depend only on the rows, not on their history", () => {
 test("every field of a row counts, and a difference changes only the group of its shard", () => {
   const base = [7, 2 ** 33, 2 ** 52].map((shardId) => row(shardId));
   for (const [i, old] of base.entries()) {
-    const others: Partial<RestRow>[] = [{ term: 4 }, { leaderId: 2 }, { memberId: 1 }, { leaderId: 2, memberId: 1 }];
+    const others: Partial<QuiescentShardRow>[] = [
+      { term: 4 },
+      { leaderId: 2 },
+      { memberId: 1 },
+      { leaderId: 2, memberId: 1 },
+    ];
     for (const over of others) {
       const changed = base.map((r, k) => (k === i ? { ...r, ...over } : r));
-      assert.equal(rowsOf(...changed).differs(rowsOf(...base).sums), 1 << groupOf(old.shardId), JSON.stringify(over));
+      assert.equal(
+        rowsOf(...changed).differs(rowsOf(...base).sums),
+        1 << digestGroupOf(old.shardId),
+        JSON.stringify(over),
+      );
     }
     const without = base.filter((_, k) => k !== i);
-    assert.equal(rowsOf(...without).differs(rowsOf(...base).sums), 1 << groupOf(old.shardId));
+    assert.equal(rowsOf(...without).differs(rowsOf(...base).sums), 1 << digestGroupOf(old.shardId));
   }
 });
 
 test("shards spread over the groups", () => {
   const counts = new Array<number>(PULSE_GROUPS).fill(0);
-  for (let shardId = 1; shardId <= 1_600; shardId++) counts[groupOf(shardId)] = (counts[groupOf(shardId)] ?? 0) + 1;
+  for (let shardId = 1; shardId <= 1_600; shardId++)
+    counts[digestGroupOf(shardId)] = (counts[digestGroupOf(shardId)] ?? 0) + 1;
   for (const count of counts) assert.ok(count > 50 && count < 150, counts.join(" "));
 });
 
 test("missing rows of the other side are named, except those that it could not know yet", () => {
-  const led = new RestRows<string>();
+  const led = new QuiescedShardSet<string>();
   led.add(row(1), "held alike", 1);
   led.add(row(2), "not held", 1);
   led.add(row(3), "held in another term", 1);
@@ -66,13 +76,13 @@ test("missing rows of the other side are named, except those that it could not k
   const theirs = [row(1), row(3, { term: 2 }), row(9)];
   assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS, 5), ["not held", "held in another term"]);
   assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS, 6), ["not held", "held in another term", "told later"]);
-  assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS & ~(1 << groupOf(2)), 5).includes("not held"), false);
+  assert.deepEqual(led.missingFrom(theirs, ALL_GROUPS & ~(1 << digestGroupOf(2)), 5).includes("not held"), false);
   assert.equal(led.ownerOf(row(1)), "held alike");
   assert.equal(led.ownerOf(row(3, { term: 2 })), undefined);
   assert.equal(led.ownerOf(row(9)), undefined);
   assert.deepEqual(
-    led.rowsIn(1 << groupOf(2)).map((r) => r.shardId),
-    [1, 2, 3, 4].filter((shardId) => groupOf(shardId) === groupOf(2)),
+    led.rowsIn(1 << digestGroupOf(2)).map((r) => r.shardId),
+    [1, 2, 3, 4].filter((shardId) => digestGroupOf(shardId) === digestGroupOf(2)),
   );
 });
 

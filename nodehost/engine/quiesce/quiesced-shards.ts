@@ -1,11 +1,11 @@
 /**
- * The set of quiesced shards that two hosts share, one record (`RestRow`) per shard, with a digest that is cheap to
- * maintain. The shards are hashed into groups, and the digest has two sums per group. The hashes of a record are added
- * when its shard quiesces and subtracted when it wakes. If the sums of two sets are equal so are the sets, except with
- * a probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
+ * The set of quiesced shards that two hosts share, one record (`QuiescentShardRow`) per shard, with a digest that is
+ * cheap to maintain. The shards are hashed into groups, and the digest has two sums per group. The hashes of a record
+ * are added when its shard quiesces and subtracted when it wakes. If the sums of two sets are equal so are the sets,
+ * except with a probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
  */
 import { mix32 } from "../../../shared/codec/mix.js";
-import { PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
+import { PULSE_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 const FIRST_SEED = 0x9e3779b1;
@@ -16,18 +16,18 @@ function fold(value: number): number {
   return (value ^ (value / 0x100000000)) | 0;
 }
 
-export function groupOf(shardId: ShardId): number {
+export function digestGroupOf(shardId: ShardId): number {
   return mix32(fold(shardId)) & (PULSE_GROUPS - 1);
 }
 
-function hashOf(row: RestRow, seed: number): number {
+function hashOf(row: QuiescentShardRow, seed: number): number {
   let h = mix32(seed ^ fold(row.shardId));
   h = mix32(h + fold(row.term));
   h = mix32(h + fold(row.leaderId));
   return mix32(h + fold(row.memberId));
 }
 
-function sameRow(a: RestRow, b: RestRow): boolean {
+function sameRow(a: QuiescentShardRow, b: QuiescentShardRow): boolean {
   return a.term === b.term && a.leaderId === b.leaderId && a.memberId === b.memberId;
 }
 
@@ -35,12 +35,12 @@ function sameRow(a: RestRow, b: RestRow): boolean {
  * The record of a quiesced shard, its replica (`owner`), and the sequence number of the first digest that covers it.
  */
 interface Held<T> {
-  readonly row: RestRow;
+  readonly row: QuiescentShardRow;
   readonly owner: T;
   readonly since: number;
 }
 
-export class RestRows<T> {
+export class QuiescedShardSet<T> {
   /** The digest of this set: two sums of hashes for each group of shards. */
   readonly sums = new Uint32Array(2 * PULSE_GROUPS);
   readonly #held = new Map<ShardId, Held<T>>();
@@ -50,7 +50,7 @@ export class RestRows<T> {
   }
 
   /** Adds the record of a quiesced shard. `since` is the sequence number of the first digest that covers it. */
-  add(row: RestRow, owner: T, since: number): void {
+  add(row: QuiescentShardRow, owner: T, since: number): void {
     this.delete(row.shardId);
     this.#held.set(row.shardId, { row, owner, since });
     this.#sum(row, 1);
@@ -63,9 +63,9 @@ export class RestRows<T> {
     this.#sum(held.row, -1);
   }
 
-  #sum(row: RestRow, sign: 1 | -1): void {
+  #sum(row: QuiescentShardRow, sign: 1 | -1): void {
     const { sums } = this;
-    const group = groupOf(row.shardId);
+    const group = digestGroupOf(row.shardId);
     sums[group] = ((sums[group] ?? 0) + sign * hashOf(row, FIRST_SEED)) | 0;
     const second = group + PULSE_GROUPS;
     sums[second] = ((sums[second] ?? 0) + sign * hashOf(row, SECOND_SEED)) | 0;
@@ -85,14 +85,14 @@ export class RestRows<T> {
     return groups;
   }
 
-  rowsIn(groups: number): RestRow[] {
-    const rows: RestRow[] = [];
-    for (const { row } of this.#held.values()) if ((groups & (1 << groupOf(row.shardId))) !== 0) rows.push(row);
+  rowsIn(groups: number): QuiescentShardRow[] {
+    const rows: QuiescentShardRow[] = [];
+    for (const { row } of this.#held.values()) if ((groups & (1 << digestGroupOf(row.shardId))) !== 0) rows.push(row);
     return rows;
   }
 
   /** Returns the owner of the record with exactly this shard, term, leader and member; undefined if there is none. */
-  ownerOf(row: RestRow): T | undefined {
+  ownerOf(row: QuiescentShardRow): T | undefined {
     const held = this.#held.get(row.shardId);
     return held !== undefined && sameRow(held.row, row) ? held.owner : undefined;
   }
@@ -101,11 +101,11 @@ export class RestRows<T> {
    * Returns the owners of the records that are missing from the other host's list `rows`. Considers only the groups in
    * the bit mask `groups`, and only records that the digest numbered `sequence` already covered.
    */
-  missingFrom(rows: readonly RestRow[], groups: number, sequence: number): T[] {
+  missingFrom(rows: readonly QuiescentShardRow[], groups: number, sequence: number): T[] {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));
     const missing: T[] = [];
     for (const { row, owner, since } of this.#held.values()) {
-      if (since > sequence || (groups & (1 << groupOf(row.shardId))) === 0) continue;
+      if (since > sequence || (groups & (1 << digestGroupOf(row.shardId))) === 0) continue;
       const other = theirs.get(row.shardId);
       if (other === undefined || !sameRow(row, other)) missing.push(owner);
     }

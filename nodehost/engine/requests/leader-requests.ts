@@ -7,7 +7,7 @@ import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
-import type { Output, PromotionEnd, PromotionPolicy, PromotionRefusal, RaftCore } from "../../raft/types.js";
+import type { Output, PromotionPolicy, PromotionRefusal, PromotionResult, RaftCore } from "../../raft/types.js";
 import { notLeaderError, PendingTransfers } from "./leader-transfer.js";
 import type { RequestCode, RequestState } from "./requests.js";
 
@@ -66,7 +66,7 @@ export class LeaderRequests {
     for (const promotion of out.promotions) this.#promotionEnded(promotion);
   }
 
-  #promotionEnded(promotion: PromotionEnd): void {
+  #promotionEnded(promotion: PromotionResult): void {
     const { replicaId: member, reason, index } = promotion;
     const open = this.#promotions.get(member);
     if (open?.begun === true) {
@@ -96,7 +96,7 @@ function refusalError(refusal: PromotionRefusal, raft: RaftCore, member: Replica
   return new OpError("DL_ERR_INVALID_TARGET", `replica ${member} is not a non-voting member of the shard`);
 }
 
-function endError({ replicaId: member, reason, index }: PromotionEnd): OpError {
+function endError({ replicaId: member, reason, index }: PromotionResult): OpError {
   const outcome = index === 0 ? "rejected" : "unknown";
   if (reason === "timeout") {
     return new OpError("DL_ERR_NOT_CAUGHT_UP", `replica ${member} did not catch up in time`, { outcome });

@@ -5,8 +5,8 @@ import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { PeerStatus, RaftStatus, TransferRefusal } from "../../raft/types.js";
-import { type LedReplica, SlowDisk } from "../slow-disk.js";
-import { bestTarget, PendingTransfers } from "./leader-transfer.js";
+import { SlowDisk, type SlowDiskReplica } from "../slow-disk.js";
+import { bestTransferTarget, PendingTransfers } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 
 const T = 100;
@@ -30,17 +30,17 @@ function status(peers: readonly PeerStatus[]): RaftStatus {
 }
 
 test("the best target is an active, caught-up voter; the caller orders equal targets", () => {
-  assert.equal(bestTarget(status([])), undefined);
-  assert.equal(bestTarget(status([peer(9)])), undefined, "a learner");
-  assert.equal(bestTarget(status([peer(2, { active: false }), peer(3, { state: "snapshot" })])), undefined);
-  assert.equal(bestTarget(status([peer(2, { match: 100 }), peer(3, { match: 4_990 })])), 3);
-  assert.equal(bestTarget(status([peer(2, { match: 100 }), peer(3, { match: 200 })])), 3, "the nearer one");
-  assert.equal(bestTarget(status([peer(3), peer(2, { match: 4_500 })])), 2, "both are near enough");
-  assert.equal(bestTarget(status([peer(2), peer(3)]), { tried: new Set([2]) }), 3);
+  assert.equal(bestTransferTarget(status([])), undefined);
+  assert.equal(bestTransferTarget(status([peer(9)])), undefined, "a learner");
+  assert.equal(bestTransferTarget(status([peer(2, { active: false }), peer(3, { state: "snapshot" })])), undefined);
+  assert.equal(bestTransferTarget(status([peer(2, { match: 100 }), peer(3, { match: 4_990 })])), 3);
+  assert.equal(bestTransferTarget(status([peer(2, { match: 100 }), peer(3, { match: 200 })])), 3, "the nearer one");
+  assert.equal(bestTransferTarget(status([peer(3), peer(2, { match: 4_500 })])), 2, "both are near enough");
+  assert.equal(bestTransferTarget(status([peer(2), peer(3)]), { tried: new Set([2]) }), 3);
   const compare = (a: string, b: string): number => Number(a === "h2") - Number(b === "h2");
-  assert.equal(bestTarget(status([peer(2), peer(3)]), { compare }), 3);
+  assert.equal(bestTransferTarget(status([peer(2), peer(3)]), { compare }), 3);
   assert.equal(
-    bestTarget(status([peer(2), peer(3, { match: 100 })]), { compare }),
+    bestTransferTarget(status([peer(2), peer(3, { match: 100 })]), { compare }),
     2,
     "busy is better than far behind",
   );
@@ -56,7 +56,7 @@ interface FakeRaft {
 }
 
 /** The voters that `given` lacks are in contact, and not ahead. */
-function fakeReplica(given: readonly PeerStatus[], answer?: TransferRefusal): LedReplica & { raft: FakeRaft } {
+function fakeReplica(given: readonly PeerStatus[], answer?: TransferRefusal): SlowDiskReplica & { raft: FakeRaft } {
   const peers = [2, 3, 4].map((id) => given.find(({ replicaId }) => replicaId === id) ?? peer(id));
   const calls: string[] = [];
   const raft: FakeRaft = {
@@ -79,8 +79,13 @@ const logger: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: ()
 const AHEAD = 5_001;
 
 /** Calls `check` once per tick while the append gets older, until it is `ageMs` old. */
-function ageTo(disk: SlowDisk, clock: { ageMs: number }, led: readonly LedReplica[], ageMs: number): LedReplica[] {
-  let concerned: LedReplica[] = [];
+function ageTo(
+  disk: SlowDisk,
+  clock: { ageMs: number },
+  led: readonly SlowDiskReplica[],
+  ageMs: number,
+): SlowDiskReplica[] {
+  let concerned: SlowDiskReplica[] = [];
   while (clock.ageMs < ageMs) {
     clock.ageMs += T / 10;
     concerned = disk.check(led, clock.ageMs);
@@ -88,7 +93,7 @@ function ageTo(disk: SlowDisk, clock: { ageMs: number }, led: readonly LedReplic
   return concerned;
 }
 
-function slowDisk(led: readonly LedReplica[]): { disk: SlowDisk; clock: { ageMs: number } } {
+function slowDisk(led: readonly SlowDiskReplica[]): { disk: SlowDisk; clock: { ageMs: number } } {
   const clock = { ageMs: 0 };
   const disk = new SlowDisk({ rttMs: T / 10, logger, appendAgeMs: () => clock.ageMs });
   for (const replica of led) disk.expect(replica);
@@ -111,7 +116,7 @@ test("a slow disk that recovers in between starts over; after a refused transfer
   const { disk, clock } = slowDisk([replica]);
   ageTo(disk, clock, [replica], T);
   clock.ageMs = 0;
-  const untouched = (function* (): Iterable<LedReplica> {
+  const untouched = (function* (): Iterable<SlowDiskReplica> {
     yield assert.fail("no replica is looked at while the log is quick");
   })();
   disk.check(untouched, T / 2);

@@ -85,7 +85,7 @@ function abortError({ target, reason, asked }: TransferResult): OpError {
   return new OpError("DL_ERR_TIMEOUT", `replica ${target} ${what} within an election timeout`, { outcome });
 }
 
-export interface TargetChoice {
+export interface TransferTargetOptions {
   /** Members that were already tried. */
   readonly tried?: ReadonlySet<ReplicaId>;
   /** If set, only members on these hosts are considered. */
@@ -95,7 +95,7 @@ export interface TargetChoice {
 }
 
 /** The best voter to take over from this leader: recently in contact, and caught up. Undefined if there is none. */
-export function bestTarget(status: RaftStatus, choice: TargetChoice = {}): ReplicaId | undefined {
+export function bestTransferTarget(status: RaftStatus, choice: TransferTargetOptions = {}): ReplicaId | undefined {
   const { voters } = status.membership;
   const candidates = [];
   for (const { replicaId, match, active, state } of status.peers) {

@@ -10,7 +10,7 @@ import type { Entry, EntryBlock } from "../../../shared/raft/block.js";
 import { type Index, isSafeUint } from "../../../shared/types/ids.js";
 import type { LogDb } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";
-import { plainEntriesOf } from "../../rsm/index.js";
+import { decompressedEntriesOf } from "../../rsm/index.js";
 
 export interface LogRange {
   /** First index to read. */
@@ -88,21 +88,21 @@ async function queryLog(logDb: LogDb, replica: QueriedReplica, range: LogRange):
   let bytes = 0;
   let next = range.firstIndex;
   while (next < range.lastIndex) {
-    const held = heldBy(replica);
+    const held = readableLogRange(replica);
     if (next < held.firstIndex || range.lastIndex > held.lastIndex) return { code: "outOfRange", entries: [], ...held };
     const blocks = await read(logDb, replica, { ...range, firstIndex: next });
-    for (const entry of blocks.flatMap((block) => [...plainEntriesOf(block)])) {
+    for (const entry of blocks.flatMap((block) => [...decompressedEntriesOf(block)])) {
       bytes += entry.cmd.length;
       if (bytes > range.maxBytes && entries.length > 0) return { code: "completed", entries, ...held };
       entries.push(entry);
       next = entry.index + 1;
     }
   }
-  return { code: "completed", entries, ...heldBy(replica) };
+  return { code: "completed", entries, ...readableLogRange(replica) };
 }
 
 /** Range of the log that can be read: from `firstIndex` to before `lastIndex`. */
-export function heldBy({ raft }: QueriedReplica): Pick<LogQueryResult, "firstIndex" | "lastIndex"> {
+export function readableLogRange({ raft }: QueriedReplica): Pick<LogQueryResult, "firstIndex" | "lastIndex"> {
   const { first: firstIndex, commit, durable } = raft.status();
   return { firstIndex, lastIndex: Math.max(firstIndex, Math.min(commit, durable) + 1) };
 }

@@ -5,7 +5,7 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 import type { SessionRefusal } from "../../../shared/types/session.js";
@@ -207,7 +207,7 @@ export class PendingReads {
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;
   #queue: RequestState[] = [];
   readonly #asked = new LazyMap<number, ReadBatch>();
-  #waiting: readonly WaitingReads[] = NONE;
+  #waiting: readonly WaitingReads[] = EMPTY_LIST;
   #nextSequence: number;
   #size = 0;
   /** The applied state includes every write that was acknowledged before this time. */
@@ -264,7 +264,7 @@ export class PendingReads {
     if (batch === undefined) return;
     this.#forget(sequence);
     // No spread: in Node 20 each `{ ...batch, index }` has a hidden class of its own.
-    this.#waiting = pushed(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
+    this.#waiting = pushOrCreate(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
   }
 
   /**
@@ -347,7 +347,7 @@ export class PendingReads {
     for (const batch of this.#waiting) this.#failEach(batch.requests, code, error);
     this.#queue = [];
     this.#asked.clear();
-    this.#waiting = NONE;
+    this.#waiting = EMPTY_LIST;
   }
 
   #expireList(requests: RequestState[], nowMs: TimeMs): RequestState[] {

@@ -7,7 +7,7 @@
  */
 
 import type { OpError } from "../../../shared/errors.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type BlockBody, type BlockBuilder, EntryType } from "../../../shared/raft/block.js";
 import { compressBody } from "../../../shared/raft/compressed-block.js";
@@ -29,7 +29,7 @@ export function witnessRefusal(config: FullReplicaConfig, type: EntryType): OpEr
 const COMPRESS_BYTES_MIN = 256;
 
 /** Returns the function that compresses the blocks of the shard; undefined if they stay uncompressed. */
-export function formOf(
+export function blockCompressorFor(
   config: Pick<FullReplicaConfig, "entryCompression">,
 ): ((body: BlockBody) => BlockBody) | undefined {
   if (config.entryCompression === "none") return undefined;
@@ -44,7 +44,7 @@ export class ProposalQueue {
   /** Shared by all replicas of the host. Empty before and after `pack`. */
   readonly #builder: BlockBuilder;
   readonly #form: (body: BlockBody) => BlockBody;
-  #queue: readonly QueuedProposal[] = NONE;
+  #queue: readonly QueuedProposal[] = EMPTY_LIST;
   #bytes = 0;
 
   /** `form` converts each block before it is proposed. By default blocks stay unchanged. */
@@ -64,11 +64,11 @@ export class ProposalQueue {
 
   add(proposal: QueuedProposal): void {
     for (const command of proposal.commands) this.#bytes += command.length;
-    this.#queue = pushed(this.#queue, proposal);
+    this.#queue = pushOrCreate(this.#queue, proposal);
   }
 
   clear(): void {
-    this.#queue = NONE;
+    this.#queue = EMPTY_LIST;
     this.#bytes = 0;
   }
 

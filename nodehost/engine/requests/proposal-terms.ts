@@ -2,7 +2,7 @@
  * Remembers in which term each proposal was passed to the Raft core, to find lost proposals as soon as there is a new
  * leader. Their clients can then retry immediately instead of waiting for the timeout.
  */
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import type { Term } from "../../../shared/types/ids.js";
 
 interface Handed {
@@ -11,7 +11,7 @@ interface Handed {
   end: number;
 }
 
-export interface Lost {
+export interface LostProposalRange {
   readonly firstSequence: number;
   readonly count: number;
 }
@@ -25,7 +25,7 @@ export class ProposalTerms {
   /** Proposals below this sequence are resolved, or can no longer be resolved. */
   #from: number;
   /** The terms whose proposals may still be pending, oldest first. There is nearly always just one term. */
-  #terms: readonly Handed[] = NONE;
+  #terms: readonly Handed[] = EMPTY_LIST;
 
   /** `first` is the sequence of the first proposal. */
   constructor(first: number) {
@@ -38,7 +38,7 @@ export class ProposalTerms {
   note(term: Term, end: number): void {
     const last = this.#terms.at(-1);
     if (last?.term === term) last.end = end;
-    else this.#terms = pushed(this.#terms, { term, end });
+    else this.#terms = pushOrCreate(this.#terms, { term, end });
   }
 
   /** The term in which the proposal was passed to the core; undefined if that is no longer known. */
@@ -54,7 +54,7 @@ export class ProposalTerms {
   /**
    * An entry of `term` was applied. Returns the proposals of earlier terms, which are lost unless they were applied.
    */
-  applied(term: Term): Lost | undefined {
+  applied(term: Term): LostProposalRange | undefined {
     const firstSequence = this.#from;
     while (this.#terms[0] !== undefined && this.#terms[0].term < term) {
       this.#from = this.#terms[0].end;

@@ -19,14 +19,14 @@ import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import type { Dropped, RaftCore, ReadState } from "../../raft/types.js";
-import { plainEntriesOf } from "../../rsm/index.js";
+import { decompressedEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
-import { LogWindow } from "../common/log-window.js";
+import { LogAdmissionWindow } from "../common/log-window.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { LatencyProbe } from "../common/request-latency.js";
 import { LeaderRequests } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
-import { formOf, ProposalQueue } from "./proposal-queue.js";
+import { blockCompressorFor, ProposalQueue } from "./proposal-queue.js";
 import { ProposalTerms } from "./proposal-terms.js";
 import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
 import { WaitingProposals } from "./waiting-proposals.js";
@@ -80,7 +80,7 @@ const COMMAND_BYTES = 1024;
 
 /**
  * The size with which `count` commands of `bytes` in total are counted in the replica's admission control
- * (`LogWindow`).
+ * (`LogAdmissionWindow`).
  */
 export function sizeInLog(count: number, bytes: number): number {
   return count * COMMAND_BYTES + bytes;
@@ -95,7 +95,7 @@ export class RequestTracker implements RequestCounts {
    * Admission control for this replica's log. It times commands from their proposal until they are applied, even if
    * their requests time out earlier.
    */
-  readonly window = new LogWindow("replica");
+  readonly window = new LogAdmissionWindow("replica");
   droppedProposals: number;
   droppedReads: number;
   readonly #owner: RequestOwner;
@@ -121,7 +121,7 @@ export class RequestTracker implements RequestCounts {
     this.proposals = new PendingProposals(nextSequence);
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
-    this.queue = new ProposalQueue(ports.builder, formOf(owner.config));
+    this.queue = new ProposalQueue(ports.builder, blockCompressorFor(owner.config));
     this.leading = new LeaderRequests(owner.shardId, ports.logger);
     this.droppedProposals = counts.droppedProposals;
     this.droppedReads = counts.droppedReads;
@@ -374,7 +374,7 @@ export class RequestTracker implements RequestCounts {
 
   /**
    * Tells the log's admission control which entries are now applied. Returns true if waiting commands should try again
-   * (see `LogWindow.leave`).
+   * (see `LogAdmissionWindow.leave`).
    */
   measureWindow(flushMs: number): boolean {
     return this.window.leave(this.#lastApplied, this.#ports.env.now, flushMs);
@@ -448,6 +448,6 @@ function tellCommitted(
 ): void {
   for (const block of blocks) {
     if (proposals.size === 0) return;
-    for (const { key, index } of plainEntriesOf(block)) if (isOwn(key)) proposals.commit(key.sequence, index);
+    for (const { key, index } of decompressedEntriesOf(block)) if (isOwn(key)) proposals.commit(key.sequence, index);
   }
 }

@@ -6,7 +6,7 @@
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
-import type { CopyProgress } from "../../../shared/types/control.js";
+import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { targetOf } from "../../../shared/types/membership.js";
 import type { ReplicaKey } from "../../logdb/port.js";
@@ -142,7 +142,7 @@ export class SnapshotOutbox {
   }
 
   /** Progress of the transfer to this member; undefined if there is none. */
-  progressTo(to: ReplicaId): CopyProgress | undefined {
+  progressTo(to: ReplicaId): SnapshotTransferProgress | undefined {
     const sending = this.#sending.get(to);
     return sending?.meter.progress(sending.totalBytes);
   }
@@ -238,7 +238,7 @@ export class SnapshotTransferMeter {
   }
 
   /** `totalBytes`: size of the snapshot, 0 if unknown. */
-  progress(totalBytes: number): CopyProgress {
+  progress(totalBytes: number): SnapshotTransferProgress {
     const seconds = Math.max(1, this.#now() - this.#beganMs) / 1_000;
     const bytesPerSecond = Math.round((this.#sentBytes - this.#firstByte) / seconds);
     return { sentBytes: this.#sentBytes, totalBytes, bytesPerSecond };

@@ -7,15 +7,15 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
-import type { CopyProgress } from "../../../shared/types/control.js";
+import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import { ESTIMATE_BYTES, REPLAY_BYTES, type SizedMachine } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, REPLAY_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
-import { isGiven } from "../common/config.js";
+import { isUserSpecified } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
-import { returnDiskOnly } from "../disk/return-disk.js";
+import { releaseUnusedLogSpace } from "../disk/return-disk.js";
 import { SnapshotOutbox, type SnapshotOwner } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */
@@ -80,7 +80,7 @@ export class Snapshotter {
   }
 
   /** Progress of the snapshot that is being sent to this member; undefined if there is none. */
-  progressTo(to: ReplicaId): CopyProgress | undefined {
+  progressTo(to: ReplicaId): SnapshotTransferProgress | undefined {
     return this.#outbox?.progressTo(to);
   }
 
@@ -114,7 +114,7 @@ export class Snapshotter {
   #isLogLong(): boolean {
     const bytes = this.#replayBytes;
     if (bytes < this.#compareAtBytes) return false;
-    if (this.hasLogReader || isGiven(this.#replica.config, "snapshotEntries")) return false;
+    if (this.hasLogReader || isUserSpecified(this.#replica.config, "snapshotEntries")) return false;
     // With jitter, so that shards which grow alike do not take their snapshots together.
     const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax;
@@ -123,7 +123,7 @@ export class Snapshotter {
     return isLong;
   }
 
-  get #machine(): SizedMachine {
+  get #machine(): SizedStateMachine {
     return this.#replica.rsm.machine ?? {};
   }
 
@@ -260,7 +260,7 @@ export class Snapshotter {
     const meta = this.#newest;
     const wanted = (meta?.index ?? 0) - config.compactionOverhead;
     const index = this.#bound(wanted);
-    if (meta === undefined || index < first) return returnDiskOnly(this.#ports, { shardId, replicaId, first });
+    if (meta === undefined || index < first) return releaseUnusedLogSpace(this.#ports, { shardId, replicaId, first });
     await this.#giveUp(meta, index);
     await this.#ports.logDb.returnDisk();
     this.#ports.events({ type: "logDbCompacted", shardId, replicaId, index });
@@ -345,7 +345,7 @@ export class Snapshotter {
     if (config.isWitness) return 0;
     if (options.compactionOverhead !== undefined) return options.compactionOverhead;
     if (config.disableAutoCompaction) return Number.POSITIVE_INFINITY;
-    if (entryBytes === 0 || this.hasLogReader || isGiven(config, "compactionOverhead"))
+    if (entryBytes === 0 || this.hasLogReader || isUserSpecified(config, "compactionOverhead"))
       return config.compactionOverhead;
     return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax / 2 / entryBytes));
   }

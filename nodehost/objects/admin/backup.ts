@@ -6,27 +6,32 @@
 import { timerFields } from "../../../shared/client/objects/timer-transfer.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Row } from "../../../shared/objects/collection.js";
-import { type EncodedTimer, type ObjectRecord, PAGE, sizeOfTimer } from "../../../shared/objects/operations.js";
+import {
+  type EncodedTimer,
+  EXPORT_PAGE_LIMITS,
+  type ObjectRecord,
+  sizeOfTimer,
+} from "../../../shared/objects/operations.js";
 import { decodeRowKey, encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { pulled } from "../../../shared/pulled.js";
+import { producerToIterable } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { Answers } from "../state/answers.js";
 import { GivenUpEffects } from "../state/given-up.js";
 import { readSentFrame } from "../state/outbox.js";
 import type { Provenance } from "../state/provenance.js";
 import { PAUSE_ROW } from "../state/shard-state.js";
-import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
+import { readHead, readRow, readSnapshot, type SnapshotReaders, writeHead } from "../state/snapshot.js";
 import { NEVER_SPLIT } from "../state/split.js";
 import {
   baseVersionOf,
   bytesOfRow,
   readObject,
-  type Stored,
+  type StoredObject,
   valueOfRow,
   versionOfRow,
 } from "../state/stored-object.js";
-import { objectOf, TaskStore } from "../state/task-store.js";
+import { objectIdOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
 import { RowSpool, type SpooledRow } from "./row-spool.js";
 import { type AlarmFields, alarmFields, encodedTimer, exportedTime, timerOfTask } from "./timer-transfer.js";
@@ -42,7 +47,7 @@ const HEAD_BYTES_MAX = 16 * 1024 * 1024;
  */
 export async function isObjectPayload(payload: Chunks): Promise<boolean> {
   try {
-    for await (const _ of copiedPayload(payload, new Map())) return true;
+    for await (const _ of rewriteSnapshotForRestore(payload, new Map())) return true;
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
   }
@@ -51,7 +56,7 @@ export async function isObjectPayload(payload: Chunks): Promise<boolean> {
 
 /** The log index of the last entry in this payload. Throws MalformedError. */
 export async function indexOfPayload(payload: Chunks): Promise<number> {
-  for await (const head of copiedPayload(payload, new Map())) {
+  for await (const head of rewriteSnapshotForRestore(payload, new Map())) {
     return readHead(new ValueReader(head.subarray(LENGTH_BYTES))).index;
   }
   return 0;
@@ -63,7 +68,7 @@ export async function indexOfPayload(payload: Chunks): Promise<number> {
  * again by the restored sender, so the receiver must know the last message number under the sender's new id. Throws
  * MalformedError if the payload is not a snapshot of objects.
  */
-export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
+export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
   let start: Buffer | undefined = Buffer.alloc(0);
   for await (const chunk of payload) {
     if (start === undefined) {
@@ -100,7 +105,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
 }
 
 /** The tasks and collections of a shard, without the states of its objects. */
-export interface StoredWork {
+export interface SnapshotInventory {
   readonly types: ReadonlySet<string>;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
@@ -121,13 +126,13 @@ export interface StoredWork {
 }
 
 /** Reads a shard's tasks and the list of its collections from its snapshot. Throws MalformedError. */
-export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
+export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotInventory> {
   const types = new Set<string>();
   const tasks = new TaskStore();
   const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
   let sent = 0;
   let hasTimers = false;
-  await readParts(payload, {
+  await readSnapshotSections(payload, {
     object: (r) => {
       const { type, key, refs } = readObject(r, String);
       types.add(type);
@@ -145,7 +150,7 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
     },
   });
   const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
-  const times = new Map(alarms.map((task) => [objectOf(task), exportedTime(task)]));
+  const times = new Map(alarms.map((task) => [objectIdOf(task), exportedTime(task)]));
   const dueTimers = [...tasks.all.values()].flatMap((task) => timerOfTask(task) ?? []);
   return {
     types,
@@ -154,19 +159,19 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
     dueTimers,
     hasTimers,
     alarms: times,
-    alarmProvenance: new Map(alarms.map((task) => [objectOf(task), task.provenance])),
+    alarmProvenance: new Map(alarms.map((task) => [objectIdOf(task), task.provenance])),
     collections,
   };
 }
 
 /**
  * Yields the records in batches, with each object's rows just before it. A snapshot stores alarms and rows after the
- * objects, so `readStoredWork` must run first, and the rows need a separate pass. Rows beyond 64 MiB are spooled to a
- * temporary file, which is in `spareDirectory` if the temporary directory cannot be written.
+ * objects, so `readSnapshotInventory` must run first, and the rows need a separate pass. Rows beyond 64 MiB are spooled
+ * to a temporary file, which is in `spareDirectory` if the temporary directory cannot be written.
  */
 export function readStoredObjects(
   payload: () => Chunks,
-  work: StoredWork,
+  work: SnapshotInventory,
   spareDirectory?: string,
 ): AsyncIterable<readonly ObjectRecord[]> {
   return spooledObjects(payload, work, new RowSpool(undefined, spareDirectory));
@@ -174,7 +179,7 @@ export function readStoredObjects(
 
 export async function* spooledObjects(
   payload: () => Chunks,
-  work: StoredWork,
+  work: SnapshotInventory,
   spool: RowSpool,
 ): AsyncIterable<readonly ObjectRecord[]> {
   const timers = await readTimers(payload, work);
@@ -184,10 +189,10 @@ export async function* spooledObjects(
     if (prefix === "rows" && work.collections.has(id)) spool.add(id, [key.slice(NUMBER_CHARS), value]);
   };
   try {
-    if (work.collections.size > 0) await readParts(payload(), { row });
+    if (work.collections.size > 0) await readSnapshotSections(payload(), { row });
     for await (const stored of objectsOf(payload())) {
       for (const object of stored) {
-        const alarm = alarmFields(work.alarms.get(objectOf(object)), work.alarmProvenance?.get(objectOf(object)));
+        const alarm = alarmFields(work.alarms.get(objectIdOf(object)), work.alarmProvenance?.get(objectIdOf(object)));
         const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => encodedTimer(timer, object));
         for (const record of recordsOf(object, alarm, own, spool)) {
           yield [record];
@@ -204,7 +209,7 @@ export async function* spooledObjects(
  * collections that fit into one page together, and larger ones get records of their own.
  */
 function* recordsOf(
-  stored: Stored,
+  stored: StoredObject,
   alarm: AlarmFields,
   timers: EncodedTimer[],
   spool: RowSpool,
@@ -218,7 +223,7 @@ function* recordsOf(
   let bytes = 0;
   for (const { name, id: number, size, last } of refs?.collections ?? []) {
     const id = encodeNumber(number);
-    const isLarge = bytes + spool.bytesOf(id) > PAGE.bytes;
+    const isLarge = bytes + spool.bytesOf(id) > EXPORT_PAGE_LIMITS.bytes;
     collections.push([name, { last, rows: isLarge ? [] : [...spool.pages(id)].flat().map(decodeRow) }]);
     if (isLarge) {
       for (const page of spool.pages(id)) yield { type, key, collection: name, rows: page.map(decodeRow) };
@@ -238,14 +243,17 @@ function* recordsOf(
   };
 }
 
-function rowOf([key, text]: SpooledRow, owner: Stored): Row {
+function rowOf([key, text]: SpooledRow, owner: StoredObject): Row {
   const row = { key: decodeRowKey(key), value: decodeValue(bytesOfRow(valueOfRow(text))) };
   const version = versionOfRow(text, baseVersionOf(owner));
   return version === owner.version ? row : { ...row, version };
 }
 
 /** All timers, by the incarnation of their object. */
-async function readTimers(payload: () => Chunks, { dueTimers, hasTimers }: StoredWork): Promise<Map<number, Timer[]>> {
+async function readTimers(
+  payload: () => Chunks,
+  { dueTimers, hasTimers }: SnapshotInventory,
+): Promise<Map<number, Timer[]>> {
   const timers = new Map<number, Timer[]>();
   const add = (timer: Timer): void => {
     const own = timers.get(timer.incarnation) ?? [];
@@ -257,7 +265,7 @@ async function readTimers(payload: () => Chunks, { dueTimers, hasTimers }: Store
     const { prefix, key, value } = readRow(r);
     if (prefix === TIMERS) add(readTimer(key, value));
   };
-  if (hasTimers) await readParts(payload(), { row });
+  if (hasTimers) await readSnapshotSections(payload(), { row });
   return timers;
 }
 
@@ -267,7 +275,7 @@ function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
   for (const timer of timers.sort((a, b) => (a.name < b.name ? -1 : 1))) {
     page.push(timer);
     bytes += sizeOfTimer(timer);
-    if (bytes < PAGE.bytes) continue;
+    if (bytes < EXPORT_PAGE_LIMITS.bytes) continue;
     yield page;
     page = [];
     bytes = 0;
@@ -276,21 +284,21 @@ function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
 }
 
 /** Yields the objects of each chunk. */
-function objectsOf(payload: Chunks): AsyncIterable<readonly Stored[]> {
-  return pulled((send) => {
-    const batch: Stored[] = [];
+function objectsOf(payload: Chunks): AsyncIterable<readonly StoredObject[]> {
+  return producerToIterable((send) => {
+    const batch: StoredObject[] = [];
     async function* paced(): Chunks {
       for await (const chunk of payload) {
         yield chunk;
         await send(batch.splice(0));
       }
     }
-    return readParts(paced(), { object: (r) => void batch.push(readObject(r, String)) });
+    return readSnapshotSections(paced(), { object: (r) => void batch.push(readObject(r, String)) });
   });
 }
 
 /** Reads a snapshot, and passes each frame to its reader in `parts`. Sections without a reader are skipped. */
-export function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unknown> {
+export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotReaders>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),
     row: readRow,

@@ -7,7 +7,7 @@ import { slotOf, slotOfRange } from "../../../shared/codec/slots.js";
 import { decodeIndexValue, NUMBER_CHARS, readNumber } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
 import { CHANGES } from "../state/change-log.js";
-import { LEFT_OUT } from "../state/data-changes.js";
+import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
 import { ASKS, HELD_OBJECTS, IMPORTS, objectKeyIn } from "../state/import-rows.js";
 import type { IndexSet } from "../state/index-sets.js";
 import { readRefs } from "../state/stored-object.js";
@@ -28,7 +28,7 @@ interface Tally {
   readonly versions: Map<number, number>;
 }
 
-export class ChildRows {
+export class ChildRowFilter {
   readonly #has: (slot: number) => boolean;
   /**
    * A bit set of the sibling's collection ids and incarnations. Both come from the same counter, so they cannot
@@ -133,8 +133,8 @@ export class ChildRows {
 
   #keepsEntry(key: string): boolean {
     const place = key.slice(START_CHARS);
-    if (!place.startsWith(LEFT_OUT)) return this.#has(slotOf(decodeIndexValue(place).rest));
-    if (!this.#has(slotOf(place.slice(LEFT_OUT.length)))) return false;
+    if (!place.startsWith(INDEX_FAILURE_MARKER)) return this.#has(slotOf(decodeIndexValue(place).rest));
+    if (!this.#has(slotOf(place.slice(INDEX_FAILURE_MARKER.length)))) return false;
     const start = key.slice(0, START_CHARS);
     this.#leftOut.set(start, (this.#leftOut.get(start) ?? 0) + 1);
     return true;

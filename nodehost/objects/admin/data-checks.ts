@@ -17,26 +17,26 @@ import {
   encodeWith,
   isPlain,
   type Plain,
-  type Tree,
+  type StateContainer,
 } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { indexValueOf, stateOf } from "../run/application.js";
-import { isUnwantedResult, stateTooLarge } from "../run/command-batch.js";
+import { isUnwantedResult, stateTooLargeReason } from "../run/command-batch.js";
 import { declarationOf } from "../run/declarations.js";
 import { detailsOf, reasonOf } from "../run/failures.js";
-import { newerReason, tooNew } from "../run/gate.js";
+import { newerObjectReason, newerTaskReason } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
 import { hasMigrate, migratedRow } from "../run/row-migration.js";
-import { LEFT_OUT } from "../state/data-changes.js";
+import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
 import { Mistake } from "../state/draft-part.js";
 import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-sets.js";
-import { bytesOfRow, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";
-import { type Ask, effectOf, isOfEffect, TaskKind } from "../state/task.js";
-import { type EffectTask, methodOf, type Task } from "../state/task-store.js";
-import { type Cause, Findings, type Place, type Problem } from "./findings.js";
+import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
+import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
+import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
+import { type FindingCause, Findings, type Problem, type StoredItemRef } from "./findings.js";
 
 /** A collection of one object. */
-export interface RowOwner extends Pick<Place, "type" | "key" | "name"> {
+export interface RowOwner extends Pick<StoredItemRef, "type" | "key" | "name"> {
   /** The version that applies to rows which store none. */
   readonly baseVersion: number;
 }
@@ -71,7 +71,7 @@ export class DataChecks {
   /** The number of checked objects and rows for which a `migrate` was called. */
   readonly migrated = { objects: 0, rows: 0 };
   /** The stored item for which application code was last called, to report it if that code hangs. */
-  current: Place | undefined;
+  current: StoredItemRef | undefined;
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
   /** The stored indexes of the current shard that the module would keep instead of rebuilding, by type. */
@@ -97,9 +97,9 @@ export class DataChecks {
     );
   }
 
-  object(stored: Stored): void {
+  object(stored: StoredObject): void {
     const { type, key } = stored;
-    const place: Place = { kind: "object", type, key, name: "" };
+    const place: StoredItemRef = { kind: "object", type, key, name: "" };
     this.checked.objects += 1;
     const definition = this.#definitions.get(type);
     const state = definition && this.#state(place, stored, definition);
@@ -110,18 +110,18 @@ export class DataChecks {
       const start = this.keptIndexes.get(type)?.find((index) => index.name === name)?.start;
       if (value === undefined || start === undefined) continue;
       const kept = stored.refs?.entries.find((entry) => entry.startsWith(start))?.slice(start.length) ?? "";
-      if (kept !== value && kept !== LEFT_OUT) this.#warn({ ...place, name }, "stale");
+      if (kept !== value && kept !== INDEX_FAILURE_MARKER) this.#warn({ ...place, name }, "stale");
     }
   }
 
-  #state(place: Place, stored: Stored, definition: ObjectDefinition): Tree | undefined {
-    const newer = tooNew("command", stored, definition);
+  #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): StateContainer | undefined {
+    const newer = newerObjectReason("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
     if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
     this.migrated.objects += 1;
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
       const state = stateOf({ ...stored, state: old, version: from }, { ...definition, version: to }, FEATURE_LEVEL);
-      const error = stateTooLarge(stored.type, encodeWith(state, "state", EXACT).length);
+      const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT).length);
       if (error !== undefined) throw new Mistake(error);
       return state;
     });
@@ -131,7 +131,12 @@ export class DataChecks {
    * Migrates the value, and checks the migration: a second run must give the same result, and the next version must not
    * convert the result again.
    */
-  #migrate<Value>(place: Place, old: Value, [from, to]: [number, number], convert: Convert<Value>): Value | undefined {
+  #migrate<Value>(
+    place: StoredItemRef,
+    old: Value,
+    [from, to]: [number, number],
+    convert: Convert<Value>,
+  ): Value | undefined {
     const value = this.#try(place, from > to ? "newer" : "migrate", () => convert(old, from, to));
     if (value === undefined) return undefined;
     if (this.#firstVersion(place, from) === undefined) for (const endMs = this.#now() + TICK_MS; this.#now() < endMs; );
@@ -151,18 +156,18 @@ export class DataChecks {
    * Returns the first old version that was seen for this type's states or this collection's rows. If there is none yet,
    * it records `version` and returns undefined.
    */
-  #firstVersion({ type, name }: Place, version: number): number | undefined {
+  #firstVersion({ type, name }: StoredItemRef, version: number): number | undefined {
     const first = this.#firstVersions.get(`${type} ${name}`);
     if (first === undefined) this.#firstVersions.set(`${type} ${name}`, version);
     return first;
   }
 
-  #warn(place: Place, cause: keyof typeof REMEDIES): void {
+  #warn(place: StoredItemRef, cause: keyof typeof REMEDIES): void {
     this.findings.add(place, { cause, isWarning: true, error: REMEDIES[cause] });
   }
 
   row({ type, key, name, baseVersion }: RowOwner, item: RowKey, row: string): void {
-    const place: Place = { kind: "row", type, key, name, item };
+    const place: StoredItemRef = { kind: "row", type, key, name, item };
     this.checked.rows += 1;
     const definition = this.#definitions.get(type);
     // The missing type has already been reported for the row's object.
@@ -192,14 +197,14 @@ export class DataChecks {
     if (task.kind === TaskKind.Expiry) return;
     const place = placeOf(task);
     const definition = this.#definitions.get(task.type);
-    const newer = newerReason({ definitions: this.#definitions }, task, undefined);
+    const newer = newerTaskReason({ definitions: this.#definitions }, task, undefined);
     if (newer !== undefined) this.findings.add(place, { cause: "newer", error: newer });
     else if (task.kind === TaskKind.Effect) this.#effect(place, task, definition);
     else {
       const methods = this.#methods.get(task.type);
       const method = (task.kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
       if (method !== undefined) this.#try(place, "arguments", () => argumentsOf(task, method));
-      else if (!isUnwantedResult(task, definition)) this.#missing(place, methodOf(task));
+      else if (!isUnwantedResult(task, definition)) this.#missing(place, qualifiedMethodName(task));
     }
     if (task.kind === TaskKind.Ask) this.#reply(task);
   }
@@ -217,7 +222,7 @@ export class DataChecks {
    * Checks a stored effect. Invalid arguments are only a warning, because hosts validate them only in `start`, and
    * store what the schemas return.
    */
-  #effect(place: Place, task: EffectTask, definition: ObjectDefinition | undefined): void {
+  #effect(place: StoredItemRef, task: EffectTask, definition: ObjectDefinition | undefined): void {
     const { effects = {} } = definition ?? {};
     const what = `effect ${task.type}.${place.name}`;
     if (!Object.hasOwn(effects, place.name)) {
@@ -236,11 +241,11 @@ export class DataChecks {
     }
   }
 
-  #missing(place: Place, what: string): void {
+  #missing(place: StoredItemRef, what: string): void {
     this.findings.add(place, { cause: "missing", error: `the module has no ${what}` });
   }
 
-  #try<T>(place: Place, cause: Cause, run: () => T): T | undefined {
+  #try<T>(place: StoredItemRef, cause: FindingCause, run: () => T): T | undefined {
     this.current = place;
     try {
       return run();
@@ -269,13 +274,13 @@ function isFilled(value: unknown): boolean {
   return Boolean(value) && Object(value).size !== 0;
 }
 
-function placeOf(task: Task): Place {
+function placeOf(task: Task): StoredItemRef {
   const { type, key, kind } = task;
-  if (isOfEffect(task)) return { kind: KINDS[kind], type, key, name: effectOf(task), item: task.label };
+  if (isEffectOrResult(task)) return { kind: KINDS[kind], type, key, name: effectNameOfTask(task), item: task.label };
   return { kind: KINDS[kind], type, key, name: task.name, ...(task.kind === TaskKind.Timer && { item: task.label }) };
 }
 
-function problemOf(cause: Cause, error: unknown): Problem {
+function problemOf(cause: FindingCause, error: unknown): Problem {
   if (error instanceof WrongArguments && "cause" in error) {
     const inner = problemOf(cause, error.cause);
     return { ...inner, error: `${error.message}: ${inner.error}` };

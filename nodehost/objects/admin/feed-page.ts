@@ -24,13 +24,13 @@ import {
   baseVersionOf,
   bytesOfRow,
   collectionOf,
-  type Stored,
+  type StoredObject,
   valueOfRow,
   versionOfRow,
 } from "../state/stored-object.js";
 import { EXPIRY_LABEL } from "../state/task.js";
-import { objectOf } from "../state/task-store.js";
-import type { Listing, Progress } from "./feed-position.js";
+import { objectIdOf } from "../state/task-store.js";
+import type { FeedProgress, ListingPosition } from "./feed-position.js";
 import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from "./timer-transfer.js";
 
 /** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
@@ -42,7 +42,7 @@ export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, lo
 const TIMERS = "";
 const SCANNED_KEYS = 256;
 
-type ObjectName = Pick<Stored, "type" | "key">;
+type ObjectName = Pick<StoredObject, "type" | "key">;
 type Item = Omit<ChangeItem, "end">;
 
 /**
@@ -50,7 +50,7 @@ type Item = Omit<ChangeItem, "end">;
  * timer.
  */
 interface Draft {
-  readonly stored: Stored;
+  readonly stored: StoredObject;
   readonly state: Uint8Array;
   reset: boolean;
   readonly collections: Map<string, { readonly cleared: boolean; readonly rows: Map<string, EncodedRow | undefined> }>;
@@ -92,7 +92,7 @@ export class FeedPage {
    * Fills the page from the change log, and then from the initial listing of all objects. The log comes first, so that
    * it is not trimmed past the reader during a long listing.
    */
-  fill(log: Pick<ChangeLog, "itemsFrom">, from: Progress): Progress {
+  fill(log: Pick<ChangeLog, "itemsFrom">, from: FeedProgress): FeedProgress {
     const { listing } = from;
     let { offset, afterKey } = from;
     for (const item of log.itemsFrom(offset)) {
@@ -142,7 +142,7 @@ export class FeedPage {
 
   #hasSpaceFor(item: Item): boolean {
     if (!this.#isFull) return true;
-    return this.#drafts.has(objectOf(item)) && (item.kind === ItemKind.State || !this.#isFullOfRows);
+    return this.#drafts.has(objectIdOf(item)) && (item.kind === ItemKind.State || !this.#isFullOfRows);
   }
 
   #wantsType(type: string): boolean {
@@ -156,7 +156,7 @@ export class FeedPage {
     const { kind, name, keys } = item;
     const draft = this.#draftOf(item);
     if (draft === undefined) {
-      if (kind !== ItemKind.Timers) this.#removed.set(objectOf(item), item);
+      if (kind !== ItemKind.Timers) this.#removed.set(objectIdOf(item), item);
     } else if (kind === ItemKind.Reset) this.#reset(draft, keys);
     else if (kind === ItemKind.Cleared) this.#clear(draft, name);
     else if (kind === ItemKind.Staged) return this.#addPart(draft, name, afterKey);
@@ -166,7 +166,7 @@ export class FeedPage {
   }
 
   /** Adds the next objects of the initial listing. Returns where the listing continues, or undefined at its end. */
-  #list(from: Listing): Listing | undefined {
+  #list(from: ListingPosition): ListingPosition | undefined {
     if (this.#isFull) return from;
     let last = from.part === undefined ? from : this.#addObject(from);
     const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
@@ -180,7 +180,7 @@ export class FeedPage {
     return last.part === undefined ? undefined : last;
   }
 
-  #addObject({ type, key, part: first, afterKey: firstKey }: Listing): Listing {
+  #addObject({ type, key, part: first, afterKey: firstKey }: ListingPosition): ListingPosition {
     const draft = this.#wantsType(type) ? this.#draftOf({ type, key }) : undefined;
     if (draft === undefined) return { type, key };
     if (first === undefined) draft.reset = true;
@@ -195,13 +195,13 @@ export class FeedPage {
   }
 
   #draftOf(object: ObjectName): Draft | undefined {
-    const known = this.#drafts.get(objectOf(object));
+    const known = this.#drafts.get(objectIdOf(object));
     const stored = known === undefined ? this.#machine.find(object.type, object.key) : undefined;
     if (stored === undefined) return known;
     const state = encodeWith(stored.state, "state", EXACT);
     this.#stateBytes += state.length + stored.key.length;
     const draft = { stored, state, reset: false, collections: new Map(), timers: new Map() };
-    this.#drafts.set(objectOf(object), draft);
+    this.#drafts.set(objectIdOf(object), draft);
     return draft;
   }
 
@@ -225,7 +225,7 @@ export class FeedPage {
     return this.#addKeys(draft, part, this.#keysOf(draft.stored, part, afterKey));
   }
 
-  *#keysOf(stored: Stored, part: string, afterKey: string | undefined): Iterable<string> {
+  *#keysOf(stored: StoredObject, part: string, afterKey: string | undefined): Iterable<string> {
     const head = collectionOf(stored, part);
     const next = (after: string | undefined): string[] => {
       if (part === TIMERS) return timerPage(this.#machine, stored, { after }).timers.map(({ name }) => name);
@@ -255,7 +255,7 @@ export class FeedPage {
     return undefined;
   }
 
-  #readRow(stored: Stored, name: string, key: string): EncodedRow | undefined {
+  #readRow(stored: StoredObject, name: string, key: string): EncodedRow | undefined {
     const head = collectionOf(stored, name);
     const text = head && this.#machine.data.row(head.id, key);
     if (text === undefined) return undefined;
@@ -264,7 +264,7 @@ export class FeedPage {
     return row;
   }
 
-  #readTimer(stored: Stored, label: string): EncodedTimer | undefined {
+  #readTimer(stored: StoredObject, label: string): EncodedTimer | undefined {
     const incarnation = stored.refs?.incarnation ?? 0;
     if (incarnation === 0) return undefined;
     const task = this.#machine.tasks.timerOf(incarnation, label);

@@ -14,7 +14,7 @@ import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "../state/change-log.js";
 
 /** The last object that the initial listing has delivered. */
-export interface Listing {
+export interface ListingPosition {
   readonly type: string;
   readonly key: string;
   /** If the object is not complete: the collection at which to continue, or "" for its timers. */
@@ -23,23 +23,23 @@ export interface Listing {
 }
 
 /** A reader's progress. */
-export interface Progress {
+export interface FeedProgress {
   /** Offset of the next item. */
   readonly offset: number;
   /** The key of the last delivered row or timer, if the item at `offset` was delivered only in part. */
   readonly afterKey: string | undefined;
   /** Undefined once the listing is complete. */
-  readonly listing: Listing | undefined;
+  readonly listing: ListingPosition | undefined;
 }
 
 /** The shard that answers. */
-export interface Source {
+export interface FeedSourceShard {
   readonly shardId: number;
   readonly lineage: number;
   readonly slots: number;
 }
 
-export interface Position extends Progress, Source {
+export interface Position extends FeedProgress, FeedSourceShard {
   readonly logId: number;
   /**
    * The end of the log when the page was read, and the log's checksum there. The reader may have values from up to that
@@ -51,7 +51,11 @@ export interface Position extends Progress, Source {
 
 type Log = Pick<ChangeLog, "id" | "start" | "end" | "sinceMs" | "checksum" | "checksumAt">;
 
-export function encodePosition(log: Log, source: Source, { offset, afterKey, listing }: Progress): Uint8Array {
+export function encodePosition(
+  log: Log,
+  source: FeedSourceShard,
+  { offset, afterKey, listing }: FeedProgress,
+): Uint8Array {
   const w = new ValueWriter().varint(log.id).varint(source.shardId).varint(source.lineage).varint(source.slots);
   w.varint(offset).varint(log.end - offset);
   writeKey(w.varint(log.checksum), afterKey).u8(Number(listing !== undefined));
@@ -78,7 +82,7 @@ export function decodePosition(bytes: Uint8Array): Position {
  * Throws DL_ERR_CURSOR_EXPIRED if the log no longer has everything that the reader lacks, or if the reader has seen
  * changes that the shard lacks.
  */
-export function checkPosition(position: Position, log: Log, { shardId, lineage, slots }: Source): void {
+export function checkPosition(position: Position, log: Log, { shardId, lineage, slots }: FeedSourceShard): void {
   const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);
   if (position.logId !== log.id) throw gap("it belongs to another keyspace, or the change log was turned off since");
   const restored = `shard ${shardId} was restored or recovered since, or is a copy`;

@@ -5,24 +5,24 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ChangesPage, ChangesRequest } from "../../../shared/objects/changes.js";
 import {
   type BacklogAnswer,
+  BacklogDeduplicator,
+  type BacklogItem,
   type BacklogPart,
-  LatestItems,
-  type PendingItem,
 } from "../../../shared/objects/feed-backlog.js";
 import type { EncodedChange } from "../../../shared/objects/operations.js";
 import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
-import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Application } from "../run/application.js";
 import { checkStillRuns, mayRun } from "../run/gate.js";
-import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { changeLogEntry } from "../state/change-log.js";
 import type { ShardMachine } from "../state/machine.js";
 import { FEED_PAGE, FeedPage } from "./feed-page.js";
-import { checkPosition, decodePosition, encodePosition, type Position, type Progress } from "./feed-position.js";
+import { checkPosition, decodePosition, encodePosition, type FeedProgress, type Position } from "./feed-position.js";
 
 type ChangeLog = NonNullable<ShardMachine["changeLog"]>;
-type ObjectName = Pick<PendingItem, "type" | "key">;
+type ObjectName = Pick<BacklogItem, "type" | "key">;
 
 interface Request {
   readonly replica: ReplicaPort;
@@ -39,9 +39,9 @@ export async function setChangeLog(wanted: number | true, { replica, application
   const bytesMax = wanted === true ? present || LIMITS.changeLogBytes : wanted;
   if (bytesMax === present) return present;
   if (!shardSupports(Math.max(replica.level(), replica.machine.level), "changeLog")) {
-    throw new OpError("DL_ERR_VERSION", levelNeeded("the change log", "changeLog"));
+    throw new OpError("DL_ERR_VERSION", levelNeededMessage("the change log", "changeLog"));
   }
-  await demandLevel(replica, options);
+  await ensureFeatureLevel(replica, options);
   await commit(replica, changeLogEntry(bytesMax, shardTime(replica), application.random.uuid()), options.timeoutMs);
   return bytesMax;
 }
@@ -98,8 +98,8 @@ function positionInLog(position: Position, offset = position.offset): Position {
   return offset === position.offset ? position : { ...position, offset, afterKey: undefined };
 }
 
-function scan(log: ChangeLog, page: FeedPage, from: Progress): NonNullable<BacklogAnswer["scanned"]> {
-  const latest = new LatestItems();
+function scan(log: ChangeLog, page: FeedPage, from: FeedProgress): NonNullable<BacklogAnswer["scanned"]> {
+  const latest = new BacklogDeduplicator();
   let { offset, afterKey } = from;
   for (const { end, kind, type, key, name, keys } of log.itemsFrom(offset)) {
     const item = { offset, kind, type, key, name, keys };
@@ -117,8 +117,8 @@ function scan(log: ChangeLog, page: FeedPage, from: Progress): NonNullable<Backl
 function oldestUndelivered(
   { items, restOffset, end }: BacklogPart,
   delivered: NonNullable<BacklogAnswer["delivered"]>,
-): Omit<Progress, "listing"> {
-  let oldest: Omit<Progress, "listing"> = { offset: Math.min(restOffset, end), afterKey: undefined };
+): Omit<FeedProgress, "listing"> {
+  let oldest: Omit<FeedProgress, "listing"> = { offset: Math.min(restOffset, end), afterKey: undefined };
   for (const [at, { offset, afterKey }] of items.slice(delivered.count).entries()) {
     if (offset < oldest.offset) oldest = { offset, afterKey: at === 0 ? delivered.afterKey : afterKey };
   }

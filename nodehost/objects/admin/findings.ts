@@ -4,7 +4,7 @@
  */
 
 import type { RowKey } from "../../../shared/objects/order.js";
-import { cut } from "../../../shared/text/thrown.js";
+import { truncateText } from "../../../shared/text/thrown.js";
 
 const FINDINGS_MAX = 100;
 const EXAMPLES_MAX = 3;
@@ -16,7 +16,7 @@ export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "rep
  * Why a stored item has a problem. `missing`: the module lacks the name. `newer`: a newer version has stored the item.
  * `hangs`: a function did not return. The last five are mistakes that no host would detect: see data-checks.ts.
  */
-export type Cause =
+export type FindingCause =
   | "missing"
   | "newer"
   | "migrate"
@@ -30,7 +30,7 @@ export type Cause =
   | "unconverted";
 
 /** Identifies one stored item. */
-export interface Place {
+export interface StoredItemRef {
   readonly kind: StoredKind;
   readonly type: string;
   /** The index, collection, command or effect; "" for the object itself, and for an alarm. */
@@ -42,7 +42,7 @@ export interface Place {
 }
 
 export interface Problem {
-  readonly cause: Cause;
+  readonly cause: FindingCause;
   /** Set if the problem would not cause a failure on a host. */
   readonly isWarning?: true;
   readonly error: string;
@@ -51,11 +51,11 @@ export interface Problem {
 }
 
 /** The problems that have the same kind, type, name and cause. */
-export interface Finding extends Pick<Place, "kind" | "type" | "name"> {
+export interface Finding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
   readonly severity: "failure" | "warning";
-  readonly cause: Cause;
+  readonly cause: FindingCause;
   count: number;
-  readonly examples: (Pick<Place, "key" | "item"> & Pick<Problem, "error" | "at">)[];
+  readonly examples: (Pick<StoredItemRef, "key" | "item"> & Pick<Problem, "error" | "at">)[];
 }
 
 export class Findings {
@@ -65,7 +65,7 @@ export class Findings {
   /** The number of problems that are not listed, because the limit of findings was reached. */
   unlisted = 0;
 
-  add({ kind, type, name, key, item }: Place, { cause, isWarning, error, at }: Problem): void {
+  add({ kind, type, name, key, item }: StoredItemRef, { cause, isWarning, error, at }: Problem): void {
     if (isWarning) this.warnings += 1;
     else this.failures += 1;
     const id = JSON.stringify([type, kind, name, cause]);
@@ -82,7 +82,11 @@ export class Findings {
     finding.count += 1;
     if (finding.examples.length === EXAMPLES_MAX) return;
     const place = { key, ...(item !== undefined && { item }) };
-    finding.examples.push({ ...place, error: cut(error, TEXT_CHARS_MAX), ...(at && { at: cut(at, TEXT_CHARS_MAX) }) });
+    finding.examples.push({
+      ...place,
+      error: truncateText(error, TEXT_CHARS_MAX),
+      ...(at && { at: truncateText(at, TEXT_CHARS_MAX) }),
+    });
   }
 
   /** Failures first, then by type, kind and name. */

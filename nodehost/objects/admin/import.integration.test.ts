@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { NO_SUCCESSORS } from "../../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
-import { invalidBecause } from "../../../shared/errors.js";
+import { invalidArgumentWithReason } from "../../../shared/errors.js";
 import type { ObjectRecord } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { all } from "../../../test/kit/data-model.js";
@@ -223,7 +223,9 @@ test("below feature level 8 an import works with a warning, and keepWork is refu
   for (const isOldHost of [false, true]) {
     const bank = Object.assign(new Bank(), { level: 7 });
     bank.intercept = ({ name }, send) =>
-      isOldHost && name === "importState" ? Promise.reject(invalidBecause("unknownOperation", name)) : send();
+      isOldHost && name === "importState"
+        ? Promise.reject(invalidArgumentWithReason("unknownOperation", name))
+        : send();
     assert.deepEqual(await bank.import([purse("1a", { timers: [payment(0, "2a")] })]), { imported: 1, skipped: 0 });
     assert.match(bank.warnings.join(), /Holding them back needs feature level 8/);
     assert.deepEqual(await bank.settled(["2a"]), [10]);

@@ -3,12 +3,12 @@
  * suspended.
  */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { countOf } from "../../../shared/objects/collection.js";
-import { checkNotTooFar } from "../../../shared/objects/deadline.js";
+import { checkWholeNumber } from "../../../shared/objects/collection.js";
+import { checkDeadlineNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type ImportId,
@@ -17,8 +17,13 @@ import {
   type PageResult,
   RecordResult,
 } from "../../../shared/objects/imports.js";
-import { type EncodedRecord, type ImportPage, type Operations, PAGE } from "../../../shared/objects/operations.js";
-import { shown } from "../../../shared/objects/order.js";
+import {
+  type EncodedRecord,
+  EXPORT_PAGE_LIMITS,
+  type ImportPage,
+  type Operations,
+} from "../../../shared/objects/operations.js";
+import { describeWithoutContent } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { isConditional } from "../../../shared/objects/revision.js";
 import {
@@ -27,28 +32,28 @@ import {
   EXACT,
   encodeValue,
   encodeWith,
-  isExactAt,
   isPlain,
   type Plain,
   PORTABLE,
+  supportsExactValues,
 } from "../../../shared/objects/value.js";
-import { FEATURES, levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import { FEATURES, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Application, failure, stateOf, tooOld } from "../run/application.js";
-import { alarmOf } from "../run/context.js";
+import { type Application, failure, newerIndexesReason, stateOf } from "../run/application.js";
+import { checkAlarmTime } from "../run/context.js";
 import { declarationOf } from "../run/declarations.js";
 import { checkStillRuns } from "../run/gate.js";
-import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { bindingOf, checkId, storedResult } from "../state/answers.js";
+import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { answerBindingOf, checkId, storedResult } from "../state/answers.js";
 import { countTimers, type ImportRule, importEntry, progressEntry, releaseEntry } from "../state/apply-import.js";
-import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
+import { type DataChanges, INDEX_FAILURE_MARKER, sweepEntry } from "../state/data-changes.js";
 import { type FinalFailure, replaceEntry } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
-import { Stored } from "../state/stored-object.js";
+import { StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
-import { objectOf } from "../state/task-store.js";
+import { objectIdOf } from "../state/task-store.js";
 import { revisionOf } from "./revision.js";
 import { importedCollections } from "./row-transfer.js";
 import { importedAlarmProvenance, importedTimers } from "./timer-transfer.js";
@@ -72,7 +77,7 @@ export async function readImportState(
   { replica, machine, options }: Request,
 ): Promise<ImportState | undefined> {
   if (!shardSupports(Math.max(machine.level, replica.level()), "importRules")) return undefined;
-  await demandLevel(replica, options);
+  await ensureFeatureLevel(replica, options);
   const { imports } = machine.data;
   return {
     isEmpty: machine.counts().size === 0,
@@ -81,7 +86,10 @@ export async function readImportState(
   };
 }
 
-export async function noteImport(note: Operations["noteImport"][0], { replica, options }: Request): Promise<undefined> {
+export async function recordImportProgress(
+  note: Operations["noteImport"][0],
+  { replica, options }: Request,
+): Promise<undefined> {
   await commit(replica, progressEntry(rowKeyOf(note), note.progress), options.timeoutMs);
 }
 
@@ -112,13 +120,14 @@ export async function checkRecords(page: ImportPage, request: Request): Promise<
 }
 
 async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
-  if (mode !== undefined) await demandLevel(replica, options, FEATURES.commandsOf08);
+  if (mode !== undefined) await ensureFeatureLevel(replica, options, FEATURES.commandsOf08);
   const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
   // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
-  if (shardSupports(replica.level(), "exactValues") || records.some(hasParts)) await demandLevel(replica, options);
+  if (shardSupports(replica.level(), "exactValues") || records.some(hasParts))
+    await ensureFeatureLevel(replica, options);
   if (records.some(isConditional)) {
     if (!shardSupports(replica.machine.level, "ifRevision"))
-      throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
+      throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
     if (records.length > 1) throw invalid("a record with ifRevision must be the only one of its page");
   }
 }
@@ -145,7 +154,7 @@ function ruleOf(
 ): ImportRule {
   // A record with `ifRevision` corrects an object that is in use, so its timers must keep running.
   if (isConditional(record)) return { keepsWork: mode.keepWork, timerCount: countTimers(replica.machine, outcome) };
-  const missingPages = countOf(record?.missingPages ?? 0, "missingPages");
+  const missingPages = checkWholeNumber(record?.missingPages ?? 0, "missingPages");
   const { alarmMs, taskChanges = [] } = outcome;
   const isHeld = (dueMs: unknown): boolean =>
     typeof dueMs === "number" && (mode.holdsAll || dueMs <= shardTime(replica));
@@ -168,14 +177,14 @@ async function importPage(
 ): Promise<unknown> {
   const { replica, machine, call } = request;
   const { id } = call;
-  if (id === undefined || outcomes.length > PAGE.records) {
+  if (id === undefined || outcomes.length > EXPORT_PAGE_LIMITS.records) {
     if (rules !== undefined) return await commitWithRules(encodeEntry(0, outcomes), rules, request);
     return outcomes.length - (await commitImport(encodeEntry(0, outcomes), request)).value;
   }
   const now = shardTime(replica);
   checkId(id);
-  checkNotTooFar(id, now);
-  const binding = bindingOf(call, id, now);
+  checkDeadlineNotTooFar(id, now);
+  const binding = answerBindingOf(call, id, now);
   const stored = (): ObjectAnswer | undefined => {
     const result = storedResult(machine.answers, { id, binding }, "import", now);
     if (result instanceof OpError) throw result;
@@ -187,7 +196,7 @@ async function importPage(
     throw new OpError("DL_ERR_INVALID_OPERATION", "the import has paused for so long that its rows were discarded");
   }
   const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
-  const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
+  const value = encodeValue(new Set(fitting.map(objectIdOf)).size, "import");
   const answer = { kind: AnswerKind.Returned, code: "", value };
   const calls = [{ id, answer, binding: shardSupports(machine.level, "boundAnswers") ? binding : undefined }];
   const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
@@ -247,7 +256,7 @@ function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly
 /** The revision that the imported outcome requires. With 0, it applies only if the object does not exist. */
 function replacedRevision(
   replica: ReplicaPort,
-  { type, key }: Pick<Stored, "type" | "key">,
+  { type, key }: Pick<StoredObject, "type" | "key">,
   ifRevision: unknown,
   replace: boolean,
 ): number {
@@ -263,20 +272,22 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const { machine } = parts.replica;
   const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
   checkKey(key);
-  const name = typeof type === "string" ? type : shown(type);
+  const name = typeof type === "string" ? type : describeWithoutContent(type);
   const definition = machine.definitions.get(name);
   const what = `${name} ${JSON.stringify(key)}`;
   if (definition === undefined) {
     const known = [...machine.definitions.keys()].join(" or ");
-    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(what) + known);
+    throw invalidArgumentWithReason("unknownRecordType", STABLE_ERROR_PHRASES.unknownRecordType(what) + known);
   }
   const { version = definition.version } = rest;
   if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
-    throw invalid(`${what} has version ${shown(version)}, expected 1 to ${definition.version}, which the hosts have`);
+    throw invalid(
+      `${what} has version ${describeWithoutContent(version)}, expected 1 to ${definition.version}, which the hosts have`,
+    );
   }
   const given = rest["exact"] ?? state;
   const value = checkTree(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const encoding = isExactAt(machine.level) ? EXACT : PORTABLE;
+  const encoding = supportsExactValues(machine.level) ? EXACT : PORTABLE;
   const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
@@ -286,8 +297,8 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   }
   const revision = replacedRevision(parts.replica, { type: definition.name, key }, rest["ifRevision"], replace);
   const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
-  const alarmMs = alarmOf(wakeAt, definition);
-  const stored = new Stored({ type: definition.name, key, revision, version, size: 0 }, value);
+  const alarmMs = checkAlarmTime(wakeAt, definition);
+  const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, value);
   const imported = { definition, level: machine.level, version };
   const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest);
@@ -315,12 +326,12 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 function dataOf(
   { replica: { machine }, application }: Request,
   definition: ObjectDefinition,
-  stored: Stored,
+  stored: StoredObject,
   record: Plain,
 ): DataChanges | undefined {
   if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
-  const refusal = tooOld(machine, definition);
+  const refusal = newerIndexesReason(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
   const collections = importedCollections(definition, machine.level, record["collections"]);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;
@@ -329,7 +340,7 @@ function dataOf(
   const declaration = declarationOf(definition, machine.level);
   const state = () => stateOf(stored, definition, machine.level);
   const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
-  const reason = values.find((value) => value.startsWith(LEFT_OUT))?.slice(LEFT_OUT.length);
+  const reason = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(INDEX_FAILURE_MARKER.length);
   if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
     throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
   }
@@ -348,7 +359,7 @@ export async function setTimers(
   const definition = machine.definitions.get(type);
   if (definition === undefined) {
     const known = [...machine.definitions.keys()].join(" or ");
-    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + known);
+    throw invalidArgumentWithReason("unknownRecordType", STABLE_ERROR_PHRASES.unknownRecordType(type) + known);
   }
   const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
   const taskChanges = importedTimers({ definition, level: machine.level, version }, timers);

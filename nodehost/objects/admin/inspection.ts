@@ -2,19 +2,19 @@
 import {
   type EncodedFailure,
   type EncodedInspection,
+  EXPORT_PAGE_LIMITS,
   type FailingPage,
   type ObjectShardStatus,
   type Operations,
-  PAGE,
   type TaskSelection,
 } from "../../../shared/objects/operations.js";
 import { EXACT, encodeWith } from "../../../shared/objects/value.js";
 import { failureOfGivenUp, readTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
-import type { GivenUp } from "../state/given-up.js";
-import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
-import { awaitsVersion, isMessage, isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
-import { givenUpOf, hasName } from "./task-repair.js";
+import type { GivenUpEffect } from "../state/given-up.js";
+import { effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
+import { awaitsVersion, isMessage, isStopped, NEVER_MS, qualifiedMethodName, type Task } from "../state/task-store.js";
+import { matchesTaskName, selectGivenUpEffects } from "./task-repair.js";
 import { exportedTime, timerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
@@ -36,7 +36,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
     if (task.key !== key || task.type !== type) continue;
     if (task.failures > 0) failing.push(task);
     else if (isMessage(task)) waiting.push(task);
-    if (isOfEffect(task)) effects.push(task);
+    if (isEffectOrResult(task)) effects.push(task);
   }
   const state = stored && encodeWith(stored.state, "state", EXACT);
   const { timers, hasMore } = timerPage(machine, stored, { limit: TASKS_MAX });
@@ -67,7 +67,7 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
   let count = 0;
   for (const method of shard.machine.tasks.failing.values()) {
     const [first] = method.all;
-    if ((type ?? method.type) !== method.type || first === undefined || !hasName(first, name)) continue;
+    if ((type ?? method.type) !== method.type || first === undefined || !matchesTaskName(first, name)) continue;
     let rank = 0;
     for (const task of method.all) {
       if (key === undefined && rank === TASKS_MAX) break;
@@ -87,7 +87,7 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
  * read the status.
  */
 export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
-  const all = givenUpOf(shard, {});
+  const all = selectGivenUpEffects(shard, {});
   const givenUp = inTurn(all)
     .slice(0, TASKS_MAX)
     .map(({ type, key, name, attempts: failures, error, reason }) => {
@@ -97,24 +97,24 @@ export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" |
 }
 
 function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingPage, "givenUp" | "givenUpCount"> {
-  const all = givenUpOf(shard, selection);
+  const all = selectGivenUpEffects(shard, selection);
   const givenUp = pageOf(inTurn(all)).map((effect) => failureOfGivenUp(shard.shardId, effect));
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
 }
 
 /** Orders effects round-robin by name: the newest of each name, then the second newest, and so on. */
-function inTurn(effects: readonly GivenUp[]): GivenUp[] {
+function inTurn(effects: readonly GivenUpEffect[]): GivenUpEffect[] {
   const counts = new Map<string, number>();
   const ranked = effects.toReversed().map((effect) => {
-    const rank = counts.get(methodOf(effect)) ?? 0;
-    counts.set(methodOf(effect), rank + 1);
+    const rank = counts.get(qualifiedMethodName(effect)) ?? 0;
+    counts.set(qualifiedMethodName(effect), rank + 1);
     return { rank, effect };
   });
   return ranked.sort((a, b) => a.rank - b.rank).map(({ effect }) => effect);
 }
 
 function openEffectOf(task: OpenEffect): NonNullable<EncodedInspection["effects"]>[number] {
-  const named = { name: effectOf(task), id: task.label, args: task.args };
+  const named = { name: effectNameOfTask(task), id: task.label, args: task.args };
   if (task.kind === TaskKind.Result) return { ...named, state: "ended" };
   return { ...named, state: task.runner === 0 ? "waiting" : "running", attempts: task.attempts };
 }
@@ -122,7 +122,7 @@ function openEffectOf(task: OpenEffect): NonNullable<EncodedInspection["effects"
 function pageOf<Item extends Pick<Task, "args">>(tasks: readonly Item[]): Item[] {
   let bytes = 0;
   return tasks.slice(0, TASKS_MAX).filter(({ args }) => {
-    const fits = bytes < PAGE.bytes;
+    const fits = bytes < EXPORT_PAGE_LIMITS.bytes;
     bytes += args.length;
     return fits;
   });

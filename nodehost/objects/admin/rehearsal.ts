@@ -10,14 +10,14 @@ import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { decodeNumber, decodeRowKey, NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { readIndexSet, SETS } from "../state/index-sets.js";
+import { INDEX_SETS_PREFIX, readIndexSet } from "../state/index-sets.js";
 import { readSentFrame } from "../state/outbox.js";
 import { readRow } from "../state/snapshot.js";
-import { baseVersionOf, readObject, type Stored } from "../state/stored-object.js";
+import { baseVersionOf, readObject, type StoredObject } from "../state/stored-object.js";
 import { EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import { readTask } from "../state/task-store.js";
 import { readTimer, TIMERS } from "../state/timer-rows.js";
-import { readParts } from "./backup.js";
+import { readSnapshotSections } from "./backup.js";
 import { DataChecks, type RowOwner } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
@@ -68,7 +68,7 @@ class Owners {
     this.#bytesLeft = bytes;
   }
 
-  offer(stored: Stored): void {
+  offer(stored: StoredObject): void {
     this.#position += 1;
     const { type, key, refs } = stored;
     if (this.#position < this.#first || refs === undefined) return;
@@ -122,17 +122,17 @@ export class Rehearsal {
   /** Reads the indexes in a separate pass, because a snapshot stores them after the objects. */
   async #readIndexes(payload: AsyncIterable<Uint8Array>): Promise<void> {
     this.#checks.keptIndexes.clear();
-    await readParts(payload, {
+    await readSnapshotSections(payload, {
       row: (r) => {
         const { prefix, key, value } = readRow(r);
-        if (prefix === SETS) this.#checks.indexes(key, readIndexSet(value));
+        if (prefix === INDEX_SETS_PREFIX) this.#checks.indexes(key, readIndexSet(value));
       },
     });
   }
 
   async #pass(payload: AsyncIterable<Uint8Array>, owners: Owners, isFirst: boolean): Promise<void> {
     const checks = this.#checks;
-    await readParts(this.#paced(payload), {
+    await readSnapshotSections(this.#paced(payload), {
       object: (r) => {
         const stored = readObject(r, String);
         owners.offer(stored);

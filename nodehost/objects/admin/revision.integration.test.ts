@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { exportShard, importRecords, withRevisions } from "../../../shared/client/objects/transfer.js";
-import type { ObjectRecord, Operate } from "../../../shared/objects/operations.js";
+import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject, encodeValue } from "../../objects.js";
@@ -104,8 +104,8 @@ test("a page that is sent again says what became of its object, even if a comman
 test("below their level revisions are refused, even if the host ignores them", async () => {
   const shards = Object.assign(new ObjectShards([Account]), { level: 5 });
   await shards.call("a", "add", [1]);
-  const present: Operate = shards.operate.bind(shards);
-  const old: Operate = async (shardId, name, argument) =>
+  const present: CallShardOperation = shards.operate.bind(shards);
+  const old: CallShardOperation = async (shardId, name, argument) =>
     name === "checkImport" ? (undefined as never) : await present(shardId, name, argument);
   const record = { type: "account", key: "a", version: 1, state: { n: 1 } };
   await assert.rejects(all(exportShard(withRevisions(present), 1, undefined)), { code: "DL_ERR_VERSION" });

@@ -5,7 +5,7 @@ import { EXACT, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { countTimers } from "../state/apply-import.js";
 import type { ShardMachine } from "../state/machine.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 import { timerPage } from "./timer-transfer.js";
 
 /**
@@ -16,7 +16,7 @@ import { timerPage } from "./timer-transfer.js";
 export function revisionOf(
   machine: ShardMachine,
   lineage: number,
-  stored: Stored,
+  stored: StoredObject,
   state = encodeWith(stored.state, "state", EXACT),
 ): string {
   const collections = stored.refs?.collections.map(({ name, size, last }) => [name, size, last]);

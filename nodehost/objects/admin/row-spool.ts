@@ -6,7 +6,7 @@ import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from "node:f
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { PAGE } from "../../../shared/objects/operations.js";
+import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { bytesOfRow } from "../state/stored-object.js";
 
@@ -130,7 +130,7 @@ function* pagesOf(rows: Iterable<SpooledRow>): Iterable<SpooledRow[]> {
   for (const row of rows) {
     page.push(row);
     bytes += sizeOf(row);
-    if (bytes < PAGE.bytes) continue;
+    if (bytes < EXPORT_PAGE_LIMITS.bytes) continue;
     yield page;
     page = [];
     bytes = 0;

@@ -4,23 +4,23 @@
  * of a collection.
  */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { countOf } from "../../../shared/objects/collection.js";
+import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { isPartName, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type CollectionSizes,
   type EncodedCollection,
   type EncodedRow,
+  EXPORT_PAGE_LIMITS,
   type Operations,
-  PAGE,
   sizeOfRow,
 } from "../../../shared/objects/operations.js";
-import { decodeRowKey, encodeRowKey, justAfter, shown } from "../../../shared/objects/order.js";
+import { decodeRowKey, describeWithoutContent, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
 import { checkLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
-import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -30,25 +30,33 @@ import {
   type CollectionHead,
   collectionOf,
   latin1Of,
-  type Stored,
+  type StoredObject,
   valueOfRow,
   versionOfRow,
   withVersion,
 } from "../state/stored-object.js";
 
 /** The collections of an object, with the rows of those that fit into one page together. */
-export function exportedCollections(machine: ShardMachine, stored: Stored, withVersions: boolean): EncodedCollection[] {
+export function exportedCollections(
+  machine: ShardMachine,
+  stored: StoredObject,
+  withVersions: boolean,
+): EncodedCollection[] {
   const version = withVersions ? stored.version : undefined;
   let bytes = 0;
   return (stored.refs?.collections ?? []).map(({ name, id, size, last }) => {
     const rows =
-      size > PAGE.rows || bytes >= PAGE.bytes ? [] : pageOfRows(machine, stored, { name, id }, { from: "", version });
+      size > EXPORT_PAGE_LIMITS.rows || bytes >= EXPORT_PAGE_LIMITS.bytes
+        ? []
+        : pageOfRows(machine, stored, { name, id }, { from: "", version });
     bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
-    return rows.length === size && bytes < PAGE.bytes ? { name, last, rows } : { name, last, rows: [], isLarge: true };
+    return rows.length === size && bytes < EXPORT_PAGE_LIMITS.bytes
+      ? { name, last, rows }
+      : { name, last, rows: [], isLarge: true };
   });
 }
 
-export function sizesOf(stored: Stored | undefined): CollectionSizes {
+export function collectionSizesOf(stored: StoredObject | undefined): CollectionSizes {
   return (stored?.refs?.collections ?? []).map(({ name, size }) => [name, size]);
 }
 
@@ -68,14 +76,14 @@ export function exportedRows(
  */
 function pageOfRows(
   { data, definitions }: ShardMachine,
-  stored: Stored,
+  stored: StoredObject,
   { name, id }: Pick<CollectionHead, "name" | "id">,
   { from, version }: { readonly from: string; readonly version: number | undefined },
 ): EncodedRow[] {
   const migrates = definitions.get(stored.type)?.collections?.[name]?.migrate !== undefined;
   const rows: EncodedRow[] = [];
   let bytes = 0;
-  for (const key of data.rowKeys(id, { from }, PAGE.rows)) {
+  for (const key of data.rowKeys(id, { from }, EXPORT_PAGE_LIMITS.rows)) {
     const text = data.row(id, key) ?? "";
     const own = versionOfRow(text, baseVersionOf(stored));
     if (version === undefined && migrates && own !== stored.version) {
@@ -86,7 +94,7 @@ function pageOfRows(
     const row: EncodedRow = own === (version ?? own) ? bare : [...bare, own];
     rows.push(row);
     bytes += sizeOfRow(row);
-    if (bytes >= PAGE.bytes) break;
+    if (bytes >= EXPORT_PAGE_LIMITS.bytes) break;
   }
   return rows;
 }
@@ -104,14 +112,17 @@ export async function stageRows(
   const type = String(fields["type"]);
   const definition = definitions.get(type);
   if (definition === undefined) {
-    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "));
+    throw invalidArgumentWithReason(
+      "unknownRecordType",
+      STABLE_ERROR_PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "),
+    );
   }
   const name = checkedName(definition, fields["collection"], fields["isRetired"]);
   const { level } = replica.machine;
   const rows = changesOf(definition, fields["rows"], name, level);
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
-  const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
+  const [id, part] = [String(fields["id"]), checkWholeNumber(fields["part"], "part")];
   // The cleanup of abandoned rows measures their age with this same clock, even before the host has synchronized it
   // with the masters.
   const timeMs = shardTime(replica);
@@ -131,8 +142,10 @@ export function importedCollections(
     return {
       name,
       isCleared: true,
-      last: countOf(last, `last of ${name}`),
-      staged: isPlain(staged) ? { id: stagedId(staged["id"]), parts: countOf(staged["parts"], "parts") } : undefined,
+      last: checkWholeNumber(last, `last of ${name}`),
+      staged: isPlain(staged)
+        ? { id: stagedId(staged["id"]), parts: checkWholeNumber(staged["parts"], "parts") }
+        : undefined,
       rows: changesOf(definition, rows, name, level),
     };
   });
@@ -140,7 +153,7 @@ export function importedCollections(
 
 function stagedId(id: unknown): string {
   if (typeof id === "string") return id;
-  throw invalid(`the id of staged rows is ${shown(id)}, expected a string`);
+  throw invalid(`the id of staged rows is ${describeWithoutContent(id)}, expected a string`);
 }
 
 /**
@@ -149,7 +162,7 @@ function stagedId(id: unknown): string {
  */
 function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown, isRetired: unknown): string {
   if (typeof name !== "string")
-    throw invalid(`the name of a collection of ${type} is ${shown(name)}, expected a string`);
+    throw invalid(`the name of a collection of ${type} is ${describeWithoutContent(name)}, expected a string`);
   if (Object.hasOwn(collections, name) || (isRetired === true && isPartName(name))) return name;
   const names = Object.keys(collections).join(" or ") || "none";
   throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
@@ -157,10 +170,12 @@ function checkedName({ name: type, collections = {} }: ObjectDefinition, name: u
 
 function checkedVersion({ version: highest }: ObjectDefinition, version: unknown, name: string, level: number): number {
   if (!shardSupports(level, "rowVersions")) {
-    throw new OpError("DL_ERR_VERSION", levelNeeded(`a row of ${name} with a version`, "rowVersions"));
+    throw new OpError("DL_ERR_VERSION", levelNeededMessage(`a row of ${name} with a version`, "rowVersions"));
   }
   if (typeof version === "number" && Number.isInteger(version) && version >= 1 && version <= highest) return version;
-  throw invalid(`a row of ${name} has version ${shown(version)}, expected 1 to ${highest}, which the hosts have`);
+  throw invalid(
+    `a row of ${name} has version ${describeWithoutContent(version)}, expected 1 to ${highest}, which the hosts have`,
+  );
 }
 
 function changesOf(definition: ObjectDefinition, rows: unknown, name: string, level: number): RowChange[] {

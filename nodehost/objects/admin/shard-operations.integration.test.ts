@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject } from "../../../shared/objects/define.js";
-import { PAGE } from "../../../shared/objects/operations.js";
+import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
-const ROW_BYTES = PAGE.bytes / 8;
+const ROW_BYTES = EXPORT_PAGE_LIMITS.bytes / 8;
 
 const Album = defineObject("album", {
   initial: () => ({}),
@@ -25,7 +25,10 @@ test("a page of an export counts the rows that it reads and leaves out", async (
   for (;;) {
     read.mock.resetCalls();
     const records = await shards.operate(1, "export", { type: "album", after: exported.at(-1), exact: true });
-    assert.ok(read.mock.callCount() * ROW_BYTES <= 2 * PAGE.bytes, `${read.mock.callCount()} rows in one step`);
+    assert.ok(
+      read.mock.callCount() * ROW_BYTES <= 2 * EXPORT_PAGE_LIMITS.bytes,
+      `${read.mock.callCount()} rows in one step`,
+    );
     if (records.length === 0) break;
     exported.push(...records.map(({ key }) => key));
   }

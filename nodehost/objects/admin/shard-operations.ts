@@ -3,13 +3,14 @@
  * levels and parsers. Every replica serves them.
  */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import {
   type Delay,
-  EFFECTS,
+  EFFECT_COUNT_KEY,
   type EncodedRecord,
+  EXPORT_PAGE_LIMITS,
   type ExportPage,
   type FailingTask,
   type ObjectShardStatus,
@@ -17,9 +18,8 @@ import {
   type OperationName,
   type OperationSpec,
   type Operations,
-  PAGE,
-  REPLIES,
-  sizeOfParts,
+  REPLY_COUNT_KEY,
+  sizeOfRowsAndTimers,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { EXACT, encodeValue, encodeWith } from "../../../shared/objects/value.js";
@@ -28,31 +28,38 @@ import type { CallOptions } from "../../api/call-options.js";
 import type { Application } from "../run/application.js";
 import { versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
-import { checkStillRuns, mayRun, type Work } from "../run/gate.js";
-import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { checkStillRuns, type GatedActivity, mayRun } from "../run/gate.js";
+import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { countAwaitedReplies } from "../state/apply-import.js";
 import { holdEntry } from "../state/entry.js";
-import { type Hold, HoldState } from "../state/holds.js";
+import { type BackupHold, BackupHoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
 import { isPaused, resumeEntry } from "../state/shard-state.js";
-import { isInherited } from "../state/split.js";
+import { isInheritedReplicaId } from "../state/split.js";
 import { awaitsVersion, isStopped, type Task } from "../state/task-store.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
-import { takeAttempts } from "../tasks/inherited-attempts.js";
+import { handleInheritedAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import { readChanges, setChangeLog } from "./feed.js";
-import { checkRecords, importRecords, noteImport, readImportState, releaseObjects, setTimers } from "./import.js";
+import {
+  checkRecords,
+  importRecords,
+  readImportState,
+  recordImportProgress,
+  releaseObjects,
+  setTimers,
+} from "./import.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { revisionOf } from "./revision.js";
-import { exportedCollections, exportedRows, sizesOf, stageRows } from "./row-transfer.js";
+import { collectionSizesOf, exportedCollections, exportedRows, stageRows } from "./row-transfer.js";
 import { freeze, retire, thaw } from "./split-orders.js";
 import { repairTasks } from "./task-repair.js";
 import { alarmFields, exportedTime, timerPage } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
-export interface Operated {
+export interface OperationReplicaDeps {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
   readonly application: Application;
@@ -67,13 +74,13 @@ export interface Operated {
 }
 
 /** The parts of a host that operations use if they need no replica. */
-export interface OperatedHost {
+export interface OperationHostDeps {
   readonly application: Application;
   methodsOf(app: string): Operations["methods"][1];
 }
 
 /** One call of an operation on a replica. */
-interface Request extends Operated {
+interface Request extends OperationReplicaDeps {
   readonly machine: ShardMachine;
   readonly call: ObjectCall;
   readonly options: CallOptions;
@@ -89,13 +96,16 @@ type Action<Argument, Result> =
   | { readonly run: Run<Argument, Result> }
   /** Runs immediately, and builds the whole answer. */
   | { readonly answer: Run<Argument, ObjectAnswer> }
-  | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
+  | { readonly onHost: (argument: Argument, host: OperationHostDeps) => Result };
 
 /**
  * How an operation is handled. `work` is its row in the table of run/gate.ts, which says when it may run. With
  * `isBackground`, it first waits for a background time slice.
  */
-type Handler<Argument, Result> = { readonly work: Work; readonly isBackground?: true } & Action<Argument, Result>;
+type Handler<Argument, Result> = { readonly work: GatedActivity; readonly isBackground?: true } & Action<
+  Argument,
+  Result
+>;
 
 /**
  * The operations that have a handler here. The gRPC service answers `caller`, because only it knows the caller, and
@@ -116,7 +126,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   // "control" always passes the gate. The inbox checks for itself, because a shard that is frozen for a split still
   // accepts its own messages.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
-  attempts: { work: "control", run: takeAttempts },
+  attempts: { work: "control", run: handleInheritedAttempts },
   status: {
     work: "status",
     run(_, { replica, delays }) {
@@ -152,19 +162,19 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   import: { work: "shardOperation", run: importRecords },
   checkImport: { work: "shardOperation", run: checkRecords },
   importState: { work: "shardOperation", run: readImportState },
-  noteImport: { work: "shardOperation", run: noteImport },
+  noteImport: { work: "shardOperation", run: recordImportProgress },
   heldObjects: {
     work: "shardOperation",
-    run: ({ after }, { machine }) => machine.data.imports.listHeld(after, PAGE.records),
+    run: ({ after }, { machine }) => machine.data.imports.listHeld(after, EXPORT_PAGE_LIMITS.records),
   },
   releaseObjects: { work: "shardOperation", run: releaseObjects },
   sizes: {
     work: "shardOperation",
     run: ({ objects, withEffects, withReplies }, { machine }) =>
       objects.map((object) => {
-        const sizes = [...sizesOf(machine.find(object.type, object.key))];
-        if (withEffects === true) sizes.push([EFFECTS, machine.effectsOf(object).length]);
-        if (withReplies === true) sizes.push([REPLIES, countAwaitedReplies(machine, object)]);
+        const sizes = [...collectionSizesOf(machine.find(object.type, object.key))];
+        if (withEffects === true) sizes.push([EFFECT_COUNT_KEY, machine.effectsOf(object).length]);
+        if (withReplies === true) sizes.push([REPLY_COUNT_KEY, countAwaitedReplies(machine, object)]);
         return sizes;
       }),
   },
@@ -172,12 +182,12 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   setTimers: { work: "objectOperation", run: setTimers },
   changeLog: { work: "shardOperation", run: setChangeLog },
   changes: { work: "shardOperation", run: readChanges },
-  hold: { work: "control", run: (hold, request) => commitHold(hold, HoldState.Active, request) },
+  hold: { work: "control", run: (hold, request) => commitHold(hold, BackupHoldState.Active, request) },
   release: {
     work: "control",
     async run({ id, forMs = 0 }, request) {
-      await commitHold({ id, forMs }, HoldState.Released, request);
-      return request.machine.holds.some((hold) => hold.id === id && hold.state === HoldState.Released);
+      await commitHold({ id, forMs }, BackupHoldState.Released, request);
+      return request.machine.holds.some((hold) => hold.id === id && hold.state === BackupHoldState.Released);
     },
   },
   resume: {
@@ -202,21 +212,28 @@ function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, 
  * Returns an operation's row in the table of run/gate.ts. An unknown operation never waits, so that its sender gets the
  * error immediately.
  */
-export function workOfOperation(name: string): Work {
+export function activityOfOperation(name: string): GatedActivity {
   return lookUp(name)?.handler.work ?? "control";
 }
 
 /** The answer to an operation that asks the host and not one of its replicas; undefined for all others. */
-export function runOnHost(host: OperatedHost, { name, args }: ObjectCall): ObjectAnswer | undefined {
+export function runOnHost(host: OperationHostDeps, { name, args }: ObjectCall): ObjectAnswer | undefined {
   const found = lookUp(name);
   if (found === undefined || !("onHost" in found.handler)) return undefined;
   return { value: encodeValue(found.handler.onHost(found.spec.parse(args), host), name), index: 0 };
 }
 
-export async function runOperation(parts: Operated, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
+export async function runOperation(
+  parts: OperationReplicaDeps,
+  call: ObjectCall,
+  options: CallOptions,
+): Promise<ObjectAnswer> {
   const { spec, handler } = lookUp(call.name) ?? {};
   if (spec === undefined || handler === undefined || "onHost" in handler) {
-    throw invalidBecause("unknownOperation", `${PHRASES.unknownOperation}, expected the name given to defineObject`);
+    throw invalidArgumentWithReason(
+      "unknownOperation",
+      `${STABLE_ERROR_PHRASES.unknownOperation}, expected the name given to defineObject`,
+    );
   }
   const { replica } = parts;
   const argument = spec.parse(call.args);
@@ -225,7 +242,7 @@ export async function runOperation(parts: Operated, call: ObjectCall, options: C
   await replica.readPoint(options);
   if (handler.isBackground) await replica.nextStep?.();
   replica.checkReadable();
-  if (spec.level !== undefined) await demandLevel(replica, options, spec.level);
+  if (spec.level !== undefined) await ensureFeatureLevel(replica, options, spec.level);
   checkStillRuns(handler.work, replica.machine);
   return answerOf(await handler.run(argument, request), request);
 }
@@ -244,7 +261,7 @@ function keysOf(machine: ShardMachine, type: string, after: string | undefined, 
 
 async function commitHold(
   { id, forMs }: Operations["hold"][0],
-  state: Hold["state"],
+  state: BackupHold["state"],
   { replica, options }: Request,
 ): Promise<undefined> {
   await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), options.timeoutMs);
@@ -284,7 +301,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     written: Object.fromEntries(written),
     versions: Object.fromEntries(
       [...announced]
-        .filter(([id]) => !isInherited(id))
+        .filter(([id]) => !isInheritedReplicaId(id))
         .map(([id, { versions }]) => [id, Object.fromEntries(versionsOfTypes(versions))]),
     ),
     failingCount: failing.length,
@@ -335,10 +352,10 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
   const lineage = hasRevisions ? replica.lineage() : undefined;
   const records: EncodedRecord[] = [];
   let bytes = 0;
-  const keys = machine.keys(type, after, page.records ?? PAGE.records);
+  const keys = machine.keys(type, after, page.records ?? EXPORT_PAGE_LIMITS.records);
   const endMs = replica.env.now() + EXPORT_PAGE_MS;
   for (const [at, key] of keys.entries()) {
-    if (bytes >= (page.bytes ?? PAGE.bytes) || (records.length > 0 && replica.env.now() >= endMs)) break;
+    if (bytes >= (page.bytes ?? EXPORT_PAGE_LIMITS.bytes) || (records.length > 0 && replica.env.now() >= endMs)) break;
     // Do not wait before the first record. If the objects were removed meanwhile, the page would be empty, which ends
     // the export.
     const wait = records.length === 0 ? undefined : (prefetchNext(machine, type, keys, at) ?? replica.nextStep?.());
@@ -373,10 +390,10 @@ async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<
       ...(lineage !== undefined && { revision: revisionOf(machine, lineage, stored, state) }),
     };
     records.push(record);
-    bytes += state.length + key.length + sizeOfParts(record);
+    bytes += state.length + key.length + sizeOfRowsAndTimers(record);
     // End the page after a large collection, because finding out that it is too large for its record can take reading a
     // whole page of rows.
-    if (collections.some(({ isLarge }) => isLarge)) bytes += PAGE.bytes;
+    if (collections.some(({ isLarge }) => isLarge)) bytes += EXPORT_PAGE_LIMITS.bytes;
   }
   return records;
 }

@@ -3,7 +3,7 @@
  * point, and proposes nothing if it has already been applied, so the masters may poll.
  */
 import { OpError } from "../../../shared/errors.js";
-import type { Freezing, RetireOrder, SplitOrder } from "../../../shared/objects/split.js";
+import type { FreezeResult, RetireStepRequest, SplitStepRequest } from "../../../shared/objects/split.js";
 import { SPLIT_PHASES } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
@@ -12,7 +12,7 @@ import { commit, type ReplicaPort } from "../run/replica-port.js";
 import { ShardMachine } from "../state/machine.js";
 import { isPaused } from "../state/shard-state.js";
 import { freezeEntry, isRetired, isSealedBy, retireEntry, thawEntry } from "../state/split.js";
-import { childPayload } from "./split.js";
+import { deriveChildSnapshot } from "./split.js";
 
 interface Request {
   readonly replica: ReplicaPort;
@@ -20,7 +20,7 @@ interface Request {
 }
 
 /** Freezes the shard. On a full disk the entry is refused, because there would be no space for the children. */
-export async function freeze({ splitId }: SplitOrder, { replica, options }: Request): Promise<Freezing> {
+export async function freeze({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<FreezeResult> {
   const { machine, shardId } = replica;
   if (splitId > machine.split.splitId) {
     if (isRetired(machine)) throw refusal(`shard ${shardId} was split already`);
@@ -30,7 +30,7 @@ export async function freeze({ splitId }: SplitOrder, { replica, options }: Requ
   return { sealedIndex: machine.split.splitId === splitId ? machine.split.sealedIndex : 0 };
 }
 
-export async function thaw({ splitId }: SplitOrder, { replica, options }: Request): Promise<undefined> {
+export async function thaw({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine } = replica;
   const known = machine.split.splitId;
   if (isRetired(machine) || splitId < known || (splitId === known && !machine.isFrozen)) return;
@@ -41,7 +41,7 @@ export async function thaw({ splitId }: SplitOrder, { replica, options }: Reques
  * Retires the parent shard of a split. Resolves only if the shard is retired under this split id, because the masters
  * end the split on that answer.
  */
-export async function retire(order: RetireOrder, { replica, options }: Request): Promise<undefined> {
+export async function retire(order: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;
   const { splitId, children } = order;
   if (children.some((child) => child.shardId === shardId)) throw refusal(`shard ${shardId} cannot be its own child`);
@@ -68,6 +68,6 @@ export function createSplitHooks(
       const { splitId, phase, sealedIndex, children } = machine.split;
       return { splitId, phase: SPLIT_PHASES[phase] ?? "open", sealedIndex, ...(children.length > 0 && { children }) };
     },
-    childPayload: (payload, child) => childPayload(payload, { ...child, nextStep }),
+    childPayload: (payload, child) => deriveChildSnapshot(payload, { ...child, nextStep }),
   };
 }

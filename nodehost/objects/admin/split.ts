@@ -17,20 +17,20 @@ import { readMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { NextStep } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { readCalledKey } from "../state/answers.js";
+import { readSoleCalledKey } from "../state/answers.js";
 import {
   EMPTY_FRAME,
   type HeadView,
   SECTIONS,
   type Section,
   SnapshotFrames,
-  UNCOUNTED,
+  UNKNOWN_FRAME_COUNT,
   writeHead,
 } from "../state/snapshot.js";
-import { inheritedRunner, isSealedBy, NEVER_SPLIT, SplitPhase } from "../state/split.js";
+import { isSealedBy, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { readTask, type Task, writeTask } from "../state/task-store.js";
-import { ChildRows } from "./child-rows.js";
+import { ChildRowFilter } from "./child-rows.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -50,7 +50,7 @@ export interface ChildOptions {
  * the log index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent
  * is sealed under that id, and MalformedError for an invalid snapshot.
  */
-export async function* childPayload(payload: Chunks, options: ChildOptions): Chunks {
+export async function* deriveChildSnapshot(payload: Chunks, options: ChildOptions): Chunks {
   const child = new ChildSnapshot(options);
   const frames = new SnapshotFrames(child);
   let unpaused = 0;
@@ -74,7 +74,7 @@ export async function* childPayload(payload: Chunks, options: ChildOptions): Chu
 class ChildSnapshot {
   readonly #splitId: number;
   readonly #has: (slot: number) => boolean;
-  readonly #rows: ChildRows;
+  readonly #rows: ChildRowFilter;
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
   /** The current input buffer, and the range of its kept frames that is not yet copied to `#pieces`. */
@@ -89,7 +89,7 @@ class ChildSnapshot {
   constructor({ splitId, firstSlot, lastSlot }: ChildOptions) {
     this.#splitId = splitId;
     this.#has = (slot) => firstSlot <= slot && slot <= lastSlot;
-    this.#rows = new ChildRows(this.#has);
+    this.#rows = new ChildRowFilter(this.#has);
   }
 
   take(): Uint8Array {
@@ -103,9 +103,9 @@ class ChildSnapshot {
       throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
     const { sealedIndex: index, sealedLevel: level } = parent.split;
     this.#dividesAnswers = shardSupports(level, "dividedAnswers");
-    const announced = new Map([...parent.split.announced].map(([id, one]) => [inheritedRunner(id), one]));
+    const announced = new Map([...parent.split.announced].map(([id, one]) => [toInheritedReplicaId(id), one]));
     const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
-    const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNCOUNTED]));
+    const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNKNOWN_FRAME_COUNT]));
     this.#write((w) => writeHead(w, { ...parent, ...counts, index, level, announced, holds: [], split }));
   }
 
@@ -167,14 +167,14 @@ class ChildSnapshot {
   }
 
   #keepsClient(r: ValueReader): boolean {
-    const key = this.#dividesAnswers ? readCalledKey(r) : undefined;
+    const key = this.#dividesAnswers ? readSoleCalledKey(r) : undefined;
     return key === undefined || this.#has(slotOf(key));
   }
 
   #keepsTask(task: Task): boolean {
     if (!this.#has(slotOf(task.key))) return false;
     if (!isEffect(task) || task.runner === 0) return true;
-    this.#write((w) => writeTask(w, { ...task, runner: inheritedRunner(task.runner) }));
+    this.#write((w) => writeTask(w, { ...task, runner: toInheritedReplicaId(task.runner) }));
     return false;
   }
 

@@ -6,8 +6,8 @@
 import type { RepairedPage, TaskRepair, TaskSelection } from "../../../shared/objects/operations.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { repairEntry } from "../state/entry.js";
-import { forgetEntry, type GivenUp } from "../state/given-up.js";
-import { effectOf, isEffect, isOfEffect, shownName } from "../state/task.js";
+import { forgetGivenUpEntry, type GivenUpEffect } from "../state/given-up.js";
+import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/task.js";
 import { isMessage, type Task } from "../state/task-store.js";
 
 const PAGE_TASKS = 10_000;
@@ -39,17 +39,20 @@ export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeo
 }
 
 /** The selected effects that were given up, oldest first. */
-export function givenUpOf(shard: Pick<ReplicaPort, "machine" | "time">, { type, key, name }: TaskSelection): GivenUp[] {
+export function selectGivenUpEffects(
+  shard: Pick<ReplicaPort, "machine" | "time">,
+  { type, key, name }: TaskSelection,
+): GivenUpEffect[] {
   return shard.machine.givenUp.at(shard.time()).filter((effect) => {
-    const isNamed = name === undefined || name === effect.name || name === effectOf(effect);
+    const isNamed = name === undefined || name === effect.name || name === effectNameOfTask(effect);
     return isNamed && (type ?? effect.type) === effect.type && (key ?? effect.key) === effect.key;
   });
 }
 
 /** Removes given-up effects from their list, and returns their number. All those of a shard fit into one entry. */
 async function forget(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
-  const effects = givenUpOf(replica, order);
-  if (effects.length > 0 && !order.dryRun) await commit(replica, forgetEntry(effects), timeoutMs);
+  const effects = selectGivenUpEffects(replica, order);
+  if (effects.length > 0 && !order.dryRun) await commit(replica, forgetGivenUpEntry(effects), timeoutMs);
   return effects.length;
 }
 
@@ -92,7 +95,7 @@ async function change(
   if (tasks.length + keys.length === 0) return 0;
   const retryMs = action === "retry" ? Math.max(1, shardTime(replica)) : 0;
   // Effects are removed together with their object. Dropping them first would run the object's `failed` handler.
-  const dropped = action === "remove" ? tasks.filter((task) => !isOfEffect(task)) : tasks;
+  const dropped = action === "remove" ? tasks.filter((task) => !isEffectOrResult(task)) : tasks;
   const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
   const removed = keys.map((key) => ({ type, key }));
   const { value: missed } = await commit(replica, repairEntry(changed, removed), timeoutMs);
@@ -100,12 +103,16 @@ async function change(
 }
 
 /** True if the task matches the name, or no name is given. An effect's name matches its `run`, `done` and `failed`. */
-export function hasName(task: Task, name: string | undefined): boolean {
-  return name === undefined || name === shownName(task.name) || (isOfEffect(task) && name === effectOf(task));
+export function matchesTaskName(task: Task, name: string | undefined): boolean {
+  return (
+    name === undefined ||
+    name === taskDisplayName(task.name) ||
+    (isEffectOrResult(task) && name === effectNameOfTask(task))
+  );
 }
 
 function isSelected(task: Task, { action, type, key, name }: TaskRepair): boolean {
-  if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !hasName(task, name)) return false;
+  if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !matchesTaskName(task, name)) return false;
   // Do not retry an effect whose next attempt is already running, because that would abort the attempt.
   if (action === "retry" && isEffect(task) && task.runner !== 0) return false;
   const waits = isMessage(task) || isEffect(task);

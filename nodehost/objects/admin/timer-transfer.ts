@@ -1,23 +1,23 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
 
-import { checkProvenance } from "../../../shared/client/objects/timer-transfer.js";
+import { checkVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
-  PAGE,
+  EXPORT_PAGE_LIMITS,
   sizeOfTimer,
   type TimerPage,
 } from "../../../shared/objects/operations.js";
 import { checkLevel, isPlain, type Plain } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { timeOf, timerName } from "../run/context.js";
+import { checkTimestamp, timerName } from "../run/context.js";
 import { readTaskError } from "../run/failures.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Provenance, seedOfOldTimer } from "../state/provenance.js";
-import { baseVersionOf, type Stored } from "../state/stored-object.js";
+import { baseVersionOf, type StoredObject } from "../state/stored-object.js";
 import { ALARM, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { awaitsVersion, type Task } from "../state/task-store.js";
@@ -44,7 +44,7 @@ export function exportedTime(task: Task): number {
  * Encodes a timer. Only with `owner` does it include the version and seed, because clients of 0.3 would write those
  * into files that they then refuse.
  */
-export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: Stored): EncodedTimer {
+export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
   if (owner === undefined || label === EXPIRY_LABEL) return timer;
   return { ...timer, ...(provenance ?? { version: baseVersionOf(owner) }) };
@@ -66,7 +66,7 @@ interface TimerRange {
 }
 
 /** Returns a page of an object's timers in name order, including those that are due or have failed. */
-export function timerPage(machine: ShardMachine, stored: Stored | undefined, range: TimerRange): TimerPage {
+export function timerPage(machine: ShardMachine, stored: StoredObject | undefined, range: TimerRange): TimerPage {
   const { after, limit = PAGE_TIMERS, withStamps = false } = range;
   const incarnation = stored?.refs?.incarnation ?? 0;
   const owner = withStamps ? stored : undefined;
@@ -76,13 +76,13 @@ export function timerPage(machine: ShardMachine, stored: Stored | undefined, ran
   let bytes = 0;
   for (const timer of machine.data.timers.of(incarnation, limit + 1, after)) {
     all.push(timer);
-    if (bytes >= PAGE.bytes) break;
+    if (bytes >= EXPORT_PAGE_LIMITS.bytes) break;
     bytes += sizeOfTimer(encodedTimer(timer, owner));
   }
   const timers: EncodedTimer[] = [];
   bytes = 0;
   for (const timer of all.sort((a, b) => (a.label < b.label ? -1 : 1))) {
-    if (timers.length === limit || bytes >= PAGE.bytes) break;
+    if (timers.length === limit || bytes >= EXPORT_PAGE_LIMITS.bytes) break;
     timers.push(encodedTimer(timer, owner));
     bytes += sizeOfTimer(encodedTimer(timer, owner));
   }
@@ -110,7 +110,7 @@ export function importedAlarmProvenance(
 }
 
 function importedProvenance(object: Imported, given: Plain, oldSeed: string, what: string): Provenance | undefined {
-  const { version = object.version, seed = oldSeed } = checkProvenance(given["version"], given["seed"], what);
+  const { version = object.version, seed = oldSeed } = checkVersionAndSeed(given["version"], given["seed"], what);
   return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
 }
 
@@ -121,7 +121,7 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
   if (!Array.isArray(given)) throw invalid(`the timers of ${type} must be an array`);
   return given.map((timer) => {
     const { name, time, command, args, version, seed } = isPlain(timer) ? timer : {};
-    const dueMs = timeOf(time, name === EXPIRY_LABEL ? EXPIRY : "a timer");
+    const dueMs = checkTimestamp(time, name === EXPIRY_LABEL ? EXPIRY : "a timer");
     if (name === EXPIRY_LABEL)
       return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY, args: new Uint8Array(0) };
     const label = timerName(name);

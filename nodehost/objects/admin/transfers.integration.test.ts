@@ -10,7 +10,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
 import { defineObject, Refusal } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { seedsOf } from "../../../test/kit/volume.js";
@@ -89,7 +89,7 @@ class Bank {
       const objects = machines[world.random.int(3)]?.host?.objects;
       for await (const { value, index } of objects?.watch(shardOf(key), query, { after, signal }) ?? []) {
         after = index;
-        this.watched.push(Number(returnedBy(decodeWatchAnswer(value, index))));
+        this.watched.push(Number(unwrapAnswer(decodeWatchAnswer(value, index))));
       }
     };
     while (running()) {
@@ -103,7 +103,8 @@ class Bank {
   async check(): Promise<void> {
     const { cluster } = this.objects;
     await this.objects.settle();
-    const read = async (key: string) => [key, returnedBy(await this.objects.call(key, "journal")) as Change[]] as const;
+    const read = async (key: string) =>
+      [key, unwrapAnswer(await this.objects.call(key, "journal")) as Change[]] as const;
     const journals = new Map(await cluster.world.until(Promise.all([...ACCOUNTS, "bell"].map(read))));
     const tags = (key: string, has: (change: Change) => boolean) =>
       (journals.get(key) ?? []).filter(has).map(({ tag }) => tag);

@@ -1,23 +1,23 @@
 /** Checks a call before it runs: finds its method, checks its limits, and asks `authorize` (rights.ts). */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { PageRequest } from "../../../shared/objects/follow.js";
-import type { Positioned } from "../../../shared/objects/port.js";
-import { encodeValue, type Tree } from "../../../shared/objects/value.js";
+import type { BatchCallRef } from "../../../shared/objects/port.js";
+import { encodeValue, type StateContainer } from "../../../shared/objects/value.js";
 import { type Application, AuthorizeFailure, stateOf } from "../run/application.js";
 import type { MethodCall } from "../run/executor.js";
-import { checkNotTooNew, tooNew } from "../run/gate.js";
-import { type Method, publicNames, type Subject } from "../run/method.js";
+import { checkNotTooNew, newerObjectReason } from "../run/gate.js";
+import { type Method, type MethodTarget, publicNames } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { AnswerKind } from "../state/outcome.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 import { FollowRead } from "./follow-reads.js";
-import { Rights, readOnly } from "./rights.js";
+import { lazyAuthorizeContext, ObjectAuthorizer } from "./rights.js";
 import { UnknownMethod } from "./rollout.js";
 
 export const NO_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
@@ -25,7 +25,7 @@ export const NO_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
 export type Call = Omit<MethodCall, "shardId">;
 
 /** A call that has passed the admission checks. `authorize` may still refuse it, depending on the object's state. */
-export interface Admitted<Given extends Call = Call> extends Positioned {
+export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
   readonly call: Given;
   readonly method: Method;
   /** False if `authorize` reads the object's state, and so must still be called on the state that the call uses. */
@@ -36,20 +36,20 @@ export class Admission {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   readonly #counters: MethodCounters;
-  readonly #rights: Rights;
+  readonly #rights: ObjectAuthorizer;
 
   constructor(replica: ReplicaPort, application: Application, counters: MethodCounters) {
     this.#replica = replica;
     this.#application = application;
     this.#counters = counters;
-    this.#rights = new Rights(application);
+    this.#rights = new ObjectAuthorizer(application);
   }
 
   /**
    * Finds a call's method, and throws unless the call may run. `isInside` marks a call from an effect, which needs no
    * permission.
    */
-  admit<Given extends Call>(call: Given, position = 0, isInside = false): Admitted<Given> {
+  admit<Given extends Call>(call: Given, position = 0, isInside = false): AdmittedCall<Given> {
     const { type, key, name, args, needsSchema } = call;
     checkKey(key);
     const definition = this.definition(type, name);
@@ -59,7 +59,7 @@ export class Admission {
     }
     const method = this.#application.methods(definition).named.get(name);
     if (method === undefined || method.kind === "alarm") {
-      const what = PHRASES.unknownMember(type, "command or query", name);
+      const what = STABLE_ERROR_PHRASES.unknownMember(type, "command or query", name);
       throw new UnknownMethod(`${what}, expected one of ${publicNames(definition).join(", ")}`, type, name);
     }
     if (method.isInternal && !isInside) {
@@ -80,15 +80,19 @@ export class Admission {
   /** Throws unless the caller may learn the keys of a type. */
   admitListing(type: string, caller: string | undefined): void {
     const definition = this.definition(type);
-    const initial = readOnly(() => stateOf(undefined, definition, this.#replica.machine.level));
+    const initial = lazyAuthorizeContext(() => stateOf(undefined, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
 
   /** Throws unless the caller may learn whether this object exists. */
-  admitExists({ type, key }: Pick<Call, "type" | "key">, caller: string | undefined, stored: Stored | undefined): void {
+  admitExists(
+    { type, key }: Pick<Call, "type" | "key">,
+    caller: string | undefined,
+    stored: StoredObject | undefined,
+  ): void {
     const definition = this.definition(type);
     checkNotTooNew("query", stored, definition);
-    const state = readOnly(() => stateOf(stored, definition, this.#replica.machine.level));
+    const state = lazyAuthorizeContext(() => stateOf(stored, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
@@ -110,31 +114,31 @@ export class Admission {
 
   unknownType(type: string, name: string | undefined): UnknownMethod {
     const known = [...this.#replica.machine.definitions.keys()].join(" or ");
-    return new UnknownMethod(`${PHRASES.unknownType(type)}, expected ${known}`, type, name);
+    return new UnknownMethod(`${STABLE_ERROR_PHRASES.unknownType(type)}, expected ${known}`, type, name);
   }
 
   /**
    * Calls `authorize` on the state that a command is about to get. That state may be uncommitted, so a denial must be
    * checked with `confirm` before it is reported.
    */
-  allows({ call, method: { definition } }: Admitted, subject: Pick<Subject, "state">): boolean {
-    const state = readOnly(() => subject.state(definition));
+  allows({ call, method: { definition } }: AdmittedCall, subject: Pick<MethodTarget, "state">): boolean {
+    const state = lazyAuthorizeContext(() => subject.state(definition));
     return this.#rights.allows(definition, call, state);
   }
 
   /** Calls `authorize` on the committed state, and throws if it refuses the command's caller. */
-  confirm({ call, method }: Admitted): void {
+  confirm({ call, method }: AdmittedCall): void {
     const { machine } = this.#replica;
     const stored = machine.find(call.type, call.key);
     // In both cases the executor settles the call without calling `authorize`.
-    if (this.#wasAnswered(call) || tooNew("command", stored, method.definition) !== undefined) return;
+    if (this.#wasAnswered(call) || newerObjectReason("command", stored, method.definition) !== undefined) return;
     this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
   }
 
   /** Throws unless `authorize` allows the call on this state. */
-  demand(call: Call, method: Method, state: () => Tree): void {
+  demand(call: Call, method: Method, state: () => StateContainer): void {
     try {
-      this.#rights.demand(method.definition, call, readOnly(state));
+      this.#rights.demand(method.definition, call, lazyAuthorizeContext(state));
     } catch (error) {
       throw this.#counted(error, call, method);
     }

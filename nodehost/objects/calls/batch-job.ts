@@ -4,7 +4,7 @@ import type { OpError } from "../../../shared/errors.js";
 import type { Job, JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
-export interface BatchWork<Call> {
+export interface BatchHandler<Call> {
   /**
    * Runs the calls of one time slice. It must exhaust `calls`, an iterator that stops when the slice ends, and return a
    * promise if it may iterate asynchronously.
@@ -21,14 +21,14 @@ export class BatchJob<Call> implements Job, IterableIterator<Call> {
   readonly limit: JobLimit;
   readonly #calls: readonly Call[];
   readonly #now: () => TimeMs;
-  readonly #work: BatchWork<Call>;
+  readonly #work: BatchHandler<Call>;
   #next = 0;
   /** The index of the first call of the current time slice, and the time at which that slice ends. */
   #first = 0;
   #endMs: TimeMs = 0;
   #isIterating = false;
 
-  constructor(calls: readonly Call[], limit: JobLimit, now: () => TimeMs, work: BatchWork<Call>) {
+  constructor(calls: readonly Call[], limit: JobLimit, now: () => TimeMs, work: BatchHandler<Call>) {
     this.limit = limit;
     this.#calls = calls;
     this.#now = now;

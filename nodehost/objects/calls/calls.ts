@@ -16,28 +16,28 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { OPERATIONS, operationSpec } from "../../../shared/objects/operations.js";
 import {
+  type BatchCallRef,
   type CallBatch,
   isOperationCall,
-  type LookUp,
+  type MemoryLimitedQuery,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectCallOptions,
-  type Positioned,
 } from "../../../shared/objects/port.js";
-import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type Operated, runOperation, workOfOperation } from "../admin/shard-operations.js";
+import { activityOfOperation, type OperationReplicaDeps, runOperation } from "../admin/shard-operations.js";
 import type { Arrival, Executor, MethodCall } from "../run/executor.js";
-import { refusalOf, verdictOf, type Work } from "../run/gate.js";
+import { type GatedActivity, splitRefusalError, verdictOf } from "../run/gate.js";
 import { jobLimitOf, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
-import type { Admission, Admitted } from "./admission.js";
-import { BatchJob, type BatchWork } from "./batch-job.js";
+import type { Admission, AdmittedCall } from "./admission.js";
+import { type BatchHandler, BatchJob } from "./batch-job.js";
 import type { Reads } from "./reads.js";
 import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
@@ -58,20 +58,20 @@ interface BatchPart {
 }
 
 /** `round` counts the runs of a command whose `authorize` uses the state, from 1. */
-type Accepted = Admitted<MethodCall> & { readonly round?: number };
+type Accepted = AdmittedCall<MethodCall> & { readonly round?: number };
 
-export interface CallParts {
+export interface CallsDeps {
   readonly admission: Admission;
   readonly election: RunnerElection;
   readonly executor: Executor;
   readonly reads: Reads;
   readonly expiry: ExpiryWaits;
   readonly splitCalls: SplitCalls;
-  readonly operated: Operated;
-  readonly slices: CallSlices;
+  readonly operated: OperationReplicaDeps;
+  readonly slices: CallScheduler;
 }
 
-const lookUpNow: LookUp = async (find) => find();
+const lookUpNow: MemoryLimitedQuery = async (find) => find();
 
 /**
  * A batch of one call, which settles a promise. Only such a call may be a shard operation (admin/shard-operations.ts),
@@ -103,7 +103,7 @@ class SingleCall implements Batch {
     this.#reject(error);
   }
 
-  async lookUp<Query extends Positioned>(
+  async lookUp<Query extends BatchCallRef>(
     queries: Iterable<Query>,
     find: (query: Query) => ObjectAnswer,
   ): Promise<void> {
@@ -121,11 +121,11 @@ class SingleCall implements Batch {
 
 export class Calls {
   readonly #replica: ReplicaPort;
-  readonly #parts: CallParts;
+  readonly #parts: CallsDeps;
   /** The calls that wait for a time slice in which to call `authorize`. */
   readonly #admissions: ShardQueue;
 
-  constructor(replica: ReplicaPort, parts: CallParts) {
+  constructor(replica: ReplicaPort, parts: CallsDeps) {
     this.#replica = replica;
     this.#parts = parts;
     this.#admissions = new ShardQueue(parts.slices, replica.shardId);
@@ -147,7 +147,7 @@ export class Calls {
     const callsObjects = operation === undefined || operation.name === "inside";
     // Treat every object call as a command here. Its method is not looked up yet, because after a split a child shard
     // may have methods that this host lacks.
-    const work = callsObjects ? "command" : workOfOperation(operation.name);
+    const work = callsObjects ? "command" : activityOfOperation(operation.name);
     const verdict = verdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
       if (callsObjects) this.#admitAll(batch, options, operation !== undefined);
@@ -156,10 +156,10 @@ export class Calls {
     else if (verdict === "forwarded") {
       for (const [position, call] of batch.calls.entries())
         settle(batch, position, this.#forward(call, options, operation !== undefined));
-    } else failBatch(batch, refusalOf(this.#replica));
+    } else failBatch(batch, splitRefusalError(this.#replica));
   }
 
-  #enterLater(work: Work, batch: Batch, options: CallOptions): void {
+  #enterLater(work: GatedActivity, batch: Batch, options: CallOptions): void {
     this.#parts.splitCalls.wait(work, options, batch.calls.length).then(
       (left) => this.#enter(batch, left),
       (error: unknown) => failBatch(batch, error),
@@ -172,7 +172,7 @@ export class Calls {
     // The sender's role was not checked, and the child would run the call as an operation sent by this host.
     if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
     const { key }: { key?: unknown } = Object(operationSpec(call.name)?.parse(call.args));
-    if (typeof key !== "string") throw refusalOf(this.#replica);
+    if (typeof key !== "string") throw splitRefusalError(this.#replica);
     return await splitCalls.forward(call, key, options);
   }
 
@@ -211,8 +211,8 @@ export class Calls {
 
   #admit({ calls, first, hasWaited }: BatchPart, batch: Batch, options: CallOptions, isInside: boolean): void {
     const { objects } = this.#replica.machine.data.tables;
-    let commands: readonly Accepted[] = NONE;
-    let queries: readonly Accepted[] = NONE;
+    let commands: readonly Accepted[] = EMPTY_LIST;
+    let queries: readonly Accepted[] = EMPTY_LIST;
     let position = first;
     for (const sent of calls) {
       try {
@@ -223,8 +223,8 @@ export class Calls {
         // A read that waits for the disk on this thread would stall all shards of the host.
         const cold = objects.prefetch(call.type, call.key);
         if (cold !== undefined) this.#runAfter(cold, admitted, batch, options);
-        else if (admitted.method.kind === "query") queries = pushed(queries, admitted);
-        else commands = pushed(commands, admitted);
+        else if (admitted.method.kind === "query") queries = pushOrCreate(queries, admitted);
+        else commands = pushOrCreate(commands, admitted);
       } catch (error) {
         if (error instanceof UnknownMethod && !isInside) settle(batch, position, this.#refuseUnknown(error));
         else batch.fail(position, error);
@@ -320,11 +320,11 @@ export class Calls {
     if (ready.length > 0) this.#answerInTurn(ready, batch, options, arrivedMs);
   }
 
-  #answerInTurn(queries: readonly Admitted[], batch: Batch, options: CallOptions, arrivedMs: number): void {
+  #answerInTurn(queries: readonly AdmittedCall[], batch: Batch, options: CallOptions, arrivedMs: number): void {
     const { reads, slices } = this.#parts;
-    const answer = (query: Admitted): ObjectAnswer => reads.answer(query, arrivedMs);
+    const answer = (query: AdmittedCall): ObjectAnswer => reads.answer(query, arrivedMs);
     const limit = jobLimitOf(options, arrivedMs);
-    const work: BatchWork<Admitted> = {
+    const work: BatchHandler<AdmittedCall> = {
       run: (some) => batch.lookUp(some, answer),
       reject: (rest, error) => failAll(batch, rest, error),
     };
@@ -341,7 +341,7 @@ export class Calls {
   /**
    * True if the query's object has expired. The query is then answered after the expiry is processed, or has failed.
    */
-  #waits(query: Admitted, batch: Batch, options: CallOptions, arrivedMs: number): boolean {
+  #waits(query: AdmittedCall, batch: Batch, options: CallOptions, arrivedMs: number): boolean {
     const fail = (error: unknown): void => batch.fail(query.position, error);
     try {
       const ended = this.#parts.expiry.wait("query", query.call, options);
@@ -361,7 +361,7 @@ function settle(batch: Batch, position: number, answer: Promise<ObjectAnswer>): 
   );
 }
 
-function failAll(batch: Batch, calls: readonly Positioned[], error: unknown): void {
+function failAll(batch: Batch, calls: readonly BatchCallRef[], error: unknown): void {
   if (calls.length === batch.calls.length) failBatch(batch, error);
   else for (const { position } of calls) batch.fail(position, error);
 }

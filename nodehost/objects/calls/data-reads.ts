@@ -1,20 +1,20 @@
 /** One shard's part of `keys`, `find` and `follow`: pages of keys, of an index, and of the rows of a collection. */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { detailOf, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { detailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import type { FindRequest, FoundPage, FoundPlace } from "../../../shared/objects/find.js";
-import type { Followed, FollowedPage, PageRequest, Tail } from "../../../shared/objects/follow.js";
-import { PAGE } from "../../../shared/objects/operations.js";
+import type { FindRequest, FoundIndexEntry, FoundPage } from "../../../shared/objects/find.js";
+import type { CollectionTail, FollowedCollection, FollowedPage, PageRequest } from "../../../shared/objects/follow.js";
+import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
-import { firstOf } from "../../../shared/sorted-keys.js";
+import { takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
-import { isInUse } from "../run/declarations.js";
+import { isIndexInUse } from "../run/declarations.js";
 import { checkNotTooNew } from "../run/gate.js";
 import { hasMigrate } from "../run/row-migration.js";
 import type { StoredIndex } from "../state/index-sets.js";
@@ -27,8 +27,8 @@ const PAGE_ROWS = 1_000;
 const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
-export function checkFollowed({ name: type, collections = {} }: ObjectDefinition, name: string): void {
-  if (!Object.hasOwn(collections, name)) throw unknownMember(type, "collection", name, collections);
+export function checkFollowable({ name: type, collections = {} }: ObjectDefinition, name: string): void {
+  if (!Object.hasOwn(collections, name)) throw unknownMemberError(type, "collection", name, collections);
   if (collections[name]?.follow === true) return;
   throw invalid(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
 }
@@ -36,7 +36,7 @@ export function checkFollowed({ name: type, collections = {} }: ObjectDefinition
 /**
  * Returns the error for an unknown query, collection or index. The keys of `known` are the valid names, which it lists.
  */
-export function unknownMember(
+export function unknownMemberError(
   type: string,
   kind: "query" | "collection" | "index",
   name: string,
@@ -44,10 +44,10 @@ export function unknownMember(
 ): OpError {
   const names = Object.keys(known);
   const choice = names.length === 0 ? "" : `, expected one of ${names.join(", ")}`;
-  return invalidBecause("unknownEverywhere", PHRASES.unknownMember(type, kind, name) + choice);
+  return invalidArgumentWithReason("unknownEverywhere", STABLE_ERROR_PHRASES.unknownMember(type, kind, name) + choice);
 }
 
-export function tailOf(machine: ShardMachine, { type, key, collection }: Followed): Tail {
+export function collectionTailOf(machine: ShardMachine, { type, key, collection }: FollowedCollection): CollectionTail {
   const stored = machine.find(type, key);
   const { born = 0, last = 0 } = collectionOf(stored, collection) ?? {};
   return { exists: stored !== undefined, born, last };
@@ -56,7 +56,7 @@ export function tailOf(machine: ShardMachine, { type, key, collection }: Followe
 /** Returns a function that gives the value of a stored row in the form of this host's version. */
 function rowReader(
   machine: ShardMachine,
-  followed: Followed,
+  followed: FollowedCollection,
   application: Application,
 ): (key: number, row: string) => Uint8Array {
   const stored = machine.find(followed.type, followed.key);
@@ -88,7 +88,7 @@ function keyBeforeLast(
   return Number(keys.at(-1) ?? last + 1) - 1;
 }
 
-export function followedPage(
+export function readFollowPage(
   machine: ShardMachine,
   followed: PageRequest,
   application: Application,
@@ -98,7 +98,7 @@ export function followedPage(
   const migrates = definition !== undefined && hasMigrate(definition, followed.collection);
   const read = rowReader(machine, followed, application);
   const { data } = machine;
-  const tail = tailOf(machine, followed);
+  const tail = collectionTailOf(machine, followed);
   const id = collectionOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
   const after = followed.last === undefined ? followed.after : keyBeforeLast(data, { ...tail, id }, followed.last);
   const range = { from: encodeRowKey(after + 1, "after"), to: encodeRowKey(tail.last + 1, "last") };
@@ -112,14 +112,14 @@ export function followedPage(
     if (value !== undefined) rows.push([key, value]);
     bytes += Math.max(row?.length ?? 0, value?.length ?? 0);
     seen += 1;
-    const isFull = bytes >= PAGE.bytes || seen === PAGE_ROWS || (migrates && isTimeUp());
+    const isFull = bytes >= EXPORT_PAGE_LIMITS.bytes || seen === PAGE_ROWS || (migrates && isTimeUp());
     if (isFull) return { ...tail, rows, after, upTo: Math.floor(key) };
   }
   return { ...tail, rows, after, upTo: tail.last };
 }
 
 /** Tests by key whether a listing omits an object. Undefined if the listing omits none. */
-export type IsLeftOut = ((key: string) => boolean) | undefined;
+export type OmitKeyPredicate = ((key: string) => boolean) | undefined;
 
 /**
  * Returns up to `limit` keys after `after`. If `next` is set, objects were omitted, and the caller must fill the page
@@ -128,18 +128,18 @@ export type IsLeftOut = ((key: string) => boolean) | undefined;
 export function keyPage(
   machine: ShardMachine,
   { type, after, limit }: { readonly type: string; readonly after: string | undefined; readonly limit: number },
-  isLeftOut: IsLeftOut,
+  isLeftOut: OmitKeyPredicate,
 ): { readonly keys: readonly string[]; readonly next?: string | undefined } {
   if (isLeftOut === undefined || limit <= 0) return { keys: machine.keys(type, after, limit) };
   const stored = machine.keys(type, after, Math.max(limit, SCANNED));
-  const keys = firstOf(stored, limit, (key) => !isLeftOut(key));
+  const keys = takeFirstKeys(stored, limit, (key) => !isLeftOut(key));
   return { keys, next: keys.length < limit && stored.length >= SCANNED ? stored.at(-1) : undefined };
 }
 
 interface PageSource {
   /** Runs the query of the request on one object. */
   readonly answerOf: ((key: string) => ObjectAnswer) | undefined;
-  readonly isLeftOut: IsLeftOut;
+  readonly isLeftOut: OmitKeyPredicate;
   readonly isTimeUp: () => boolean;
 }
 
@@ -147,7 +147,7 @@ interface PageSource {
  * Returns one page of `find`. If all scanned objects were omitted, it returns a follow-up request instead, because
  * clients treat an empty page as the last one.
  */
-export function foundPage(
+export function readFindPage(
   machine: ShardMachine,
   definition: ObjectDefinition,
   request: FindRequest,
@@ -158,7 +158,11 @@ export function foundPage(
   const scan = (count: number) => {
     const stored = state === undefined ? [] : machine.data.places(state, request, count);
     const isLive = (place: string): boolean => isLeftOut?.(decodeIndexValue(place).rest) !== true;
-    return { places: firstOf(stored, request.limit, isLive), last: stored.at(-1), hasMore: stored.length === count };
+    return {
+      places: takeFirstKeys(stored, request.limit, isLive),
+      last: stored.at(-1),
+      hasMore: stored.length === count,
+    };
   };
   const first = scan(request.limit);
   const { places, last, hasMore } = first.places.length === 0 && first.last !== undefined ? scan(SCANNED) : first;
@@ -174,19 +178,19 @@ export function foundPage(
       ...version,
     };
   }
-  const found: FoundPlace[] = [];
+  const found: FoundIndexEntry[] = [];
   let bytes = 0;
   for (const place of places) {
     const hit = answerOf === undefined ? { place } : answered(place, answerOf);
     bytes += place.length + (hit.value?.length ?? 0);
-    if (found.length > 0 && bytes > PAGE.bytes) break;
+    if (found.length > 0 && bytes > EXPORT_PAGE_LIMITS.bytes) break;
     found.push(hit);
     if (hit.error !== undefined || (answerOf !== undefined && isTimeUp())) break;
   }
   return { found, isLast: found.length === places.length && places.length < request.limit && !hasMore, ...version };
 }
 
-function answered(place: string, answerOf: (key: string) => ObjectAnswer): FoundPlace {
+function answered(place: string, answerOf: (key: string) => ObjectAnswer): FoundIndexEntry {
   try {
     const { value, refusal } = answerOf(decodeIndexValue(place).rest);
     return refusal === undefined ? { place, value } : { place, value, refusal };
@@ -207,9 +211,9 @@ function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: 
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
   // Right after a restart with other code, the runner has not dropped the old values yet.
   const isStale =
-    stored !== undefined && shardSupports(machine.level, "indexVersions") && !isInUse(machine, type, stored);
+    stored !== undefined && shardSupports(machine.level, "indexVersions") && !isIndexInUse(machine, type, stored);
   const index = isStale ? undefined : stored;
-  if (index === undefined && !Object.hasOwn(indexes, name)) throw unknownMember(type, "index", name, indexes);
+  if (index === undefined && !Object.hasOwn(indexes, name)) throw unknownMemberError(type, "index", name, indexes);
   const count = machine.counts().get(type) ?? 0;
   if (count === 0) return undefined;
   if (index?.isReady === true) return index;

@@ -10,42 +10,42 @@ import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
-  type Followed,
+  type CollectionTail,
+  type FollowedCollection,
   type FollowedPage,
   PAGE_READERS_MAX,
   type PageRequest,
-  type Readers,
-  type Tail,
+  type UsersByStamp,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import { type Application, stateOf } from "../run/application.js";
 import { checkNotTooNew } from "../run/gate.js";
 import type { ShardMachine } from "../state/machine.js";
-import { checkFollowed, followedPage, tailOf } from "./data-reads.js";
-import { type Question, type Rights, readOnly } from "./rights.js";
+import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
+import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./rights.js";
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 
 /** One request for a page of rows, or one watch of the collection's end. */
 export class FollowRead {
-  readonly #rights: Rights;
+  readonly #rights: ObjectAuthorizer;
   readonly #application: Application;
   readonly #definition: ObjectDefinition;
   readonly #request: PageRequest;
-  readonly #question: Question;
+  readonly #question: AuthorizeArgs;
   readonly #isFromGateway: boolean;
   readonly #isAdmitted: boolean;
-  /** The tag (`Rights.tagOf`) of the state on which `authorize` last allowed the caller. */
+  /** The tag (`ObjectAuthorizer.tagOf`) of the state on which `authorize` last allowed the caller. */
   #allowedAt: string | undefined;
 
   /** Throws if the request is invalid, or is refused regardless of the state. */
   constructor(
-    { rights, application }: { rights: Rights; application: Application },
+    { rights, application }: { rights: ObjectAuthorizer; application: Application },
     definition: ObjectDefinition,
     request: PageRequest,
     { caller, needsAuthorize }: Sender,
   ) {
-    checkFollowed(definition, request.collection);
+    checkFollowable(definition, request.collection);
     this.#rights = rights;
     this.#application = application;
     this.#definition = definition;
@@ -56,13 +56,13 @@ export class FollowRead {
     this.#isAdmitted = request.readers === undefined && rights.admits(definition, this.#question);
   }
 
-  tail(machine: ShardMachine): Tail {
+  tail(machine: ShardMachine): CollectionTail {
     const tag = this.#authorize(machine);
     if (tag !== undefined && this.#request.namesReaders !== true) {
       const what = `${this.#definition.name}.authorize uses the state, so pages can share a stream of its rows`;
       throw invalid(`${what} only on a web server of version 0.4 or later: upgrade drumline there`);
     }
-    return { ...tailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
+    return { ...collectionTailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
 
   page(machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
@@ -70,18 +70,18 @@ export class FollowRead {
     if (readers !== undefined) return this.#pageFor(readers, machine, isTimeUp);
     const tag = this.#authorize(machine);
     return {
-      ...followedPage(machine, this.#request, this.#application, isTimeUp),
+      ...readFollowPage(machine, this.#request, this.#application, isTimeUp),
       ...(tag !== undefined && { stamp: tag }),
     };
   }
 
-  #pageFor(readers: Readers, machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
+  #pageFor(readers: UsersByStamp, machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
     const { tag, context } = this.#stateIn(machine);
     const isRefused = (caller: string): boolean =>
       !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
     const refused = [...readers].flatMap(([known, names]) => (known === tag ? [] : names.filter(isRefused)));
     if (refused.length < countOf(readers))
-      return { ...followedPage(machine, this.#request, this.#application, isTimeUp), stamp: tag, refused };
+      return { ...readFollowPage(machine, this.#request, this.#application, isTimeUp), stamp: tag, refused };
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${this.#definition.name}.authorize refuses all readers of a stream`);
   }
 
@@ -98,15 +98,15 @@ export class FollowRead {
 
   #stateIn(machine: ShardMachine) {
     const definition = this.#definition;
-    const { type, key }: Followed = this.#request;
+    const { type, key }: FollowedCollection = this.#request;
     const stored = machine.find(type, key);
     checkNotTooNew("follow", stored, definition);
-    const context = readOnly(() => stateOf(stored, definition, machine.level));
+    const context = lazyAuthorizeContext(() => stateOf(stored, definition, machine.level));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }
 
-function countOf(readers: Readers): number {
+function countOf(readers: UsersByStamp): number {
   return [...readers.values()].reduce((sum, names) => sum + names.length, 0);
 }
 

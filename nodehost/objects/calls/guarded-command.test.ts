@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { defined } from "../../../shared/assert.js";
 import { isOpError } from "../../../shared/errors.js";
 import { defineObject } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 
@@ -48,7 +48,7 @@ test("a deposed leader neither refuses a new member nor serves a removed one", a
   cluster.network.heal();
   assert.equal(await world.until(attempt(next, "ann", "say")), "DL_ERR_NOT_AUTHORIZED");
   assert.equal(await world.until(attempt(next, "bob", "say")), "ok");
-  assert.deepEqual(returnedBy(await world.until(objects.call(KEY, "said"))), ["ann", "bob"]);
+  assert.deepEqual(unwrapAnswer(await world.until(objects.call(KEY, "said"))), ["ann", "bob"]);
   await objects.settle();
   await cluster.close();
 });

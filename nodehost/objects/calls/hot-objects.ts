@@ -1,7 +1,7 @@
 /** Finds the objects of a shard whose queries are expensive, so that the queries of other objects need not wait for them. */
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { ObjectName } from "../state/expiry.js";
-import { objectOf } from "../state/task-store.js";
+import { objectIdOf } from "../state/task-store.js";
 
 /** An object becomes hot once its queries have taken `HOT_MS` within one period, and stays hot until the next period ends. */
 const PERIOD_MS = 1_000;
@@ -23,12 +23,12 @@ export class HotObjects {
   }
 
   has(object: ObjectName): boolean {
-    return this.#hot.has(objectOf(object));
+    return this.#hot.has(objectIdOf(object));
   }
 
   charge(object: ObjectName, tookMs: number, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    const name = objectOf(object);
+    const name = objectIdOf(object);
     const spentMs = (this.#spentMs.get(name) ?? 0) + tookMs;
     this.#spentMs.set(name, spentMs);
     if (spentMs >= HOT_MS) this.#hot.add(name);

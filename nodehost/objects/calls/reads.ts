@@ -6,8 +6,8 @@
  * if the gate (run/gate.ts) allows it at that moment.
  */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { invalidBecause, OpError } from "../../../shared/errors.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FindRequest } from "../../../shared/objects/find.js";
 import type { PageRequest } from "../../../shared/objects/follow.js";
@@ -19,9 +19,9 @@ import {
   type ObjectListing,
   type ObjectWatchOptions,
 } from "../../../shared/objects/port.js";
-import { encodeValue, type Tree } from "../../../shared/objects/value.js";
+import { encodeValue, type StateContainer } from "../../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
-import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlow } from "../../../shared/scheduling/slow-calls.js";
 import { UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
@@ -29,16 +29,24 @@ import type { CallOptions } from "../../api/call-options.js";
 import { watchChanges } from "../admin/feed.js";
 import { type Application, stateOf } from "../run/application.js";
 import { removedError } from "../run/executor.js";
-import { checkNotTooNew, checkStillRuns, mayRun, refusalOf, stops, verdictOf, type Work } from "../run/gate.js";
+import {
+  checkNotTooNew,
+  checkStillRuns,
+  conditionBlocks,
+  type GatedActivity,
+  mayRun,
+  splitRefusalError,
+  verdictOf,
+} from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { jobLimitOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { RowDraft } from "../run/row-draft.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, resultOf } from "../state/outcome.js";
-import type { Called, ExpiryWaits } from "../tasks/expiry-waits.js";
-import { type Admission, type Admitted, type Call, NO_ARGUMENTS } from "./admission.js";
-import { foundPage, type IsLeftOut, keyPage, unknownMember } from "./data-reads.js";
+import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
+import { type Admission, type AdmittedCall, type Call, NO_ARGUMENTS } from "./admission.js";
+import { keyPage, type OmitKeyPredicate, readFindPage, unknownMemberError } from "./data-reads.js";
 import { COUNTED_MS_MIN, HotObjects } from "./hot-objects.js";
 import type { SplitCalls } from "./split-calls.js";
 
@@ -50,8 +58,8 @@ type Values = AsyncIterable<WatchedValue<unknown>>;
  */
 const PAGE_MS = 25;
 
-export interface ReadParts {
-  readonly slices: CallSlices;
+export interface ReadsDeps {
+  readonly slices: CallScheduler;
   readonly application: Application;
   readonly admission: Admission;
   readonly counters: MethodCounters;
@@ -65,9 +73,9 @@ export class Reads {
   /** A separate queue for the objects with expensive queries. Undefined until a query is expensive. */
   hot: { readonly objects: HotObjects; readonly queue: ShardQueue } | undefined;
   readonly #replica: ReplicaPort;
-  readonly #parts: ReadParts;
+  readonly #parts: ReadsDeps;
 
-  constructor(replica: ReplicaPort, parts: ReadParts) {
+  constructor(replica: ReplicaPort, parts: ReadsDeps) {
     this.#replica = replica;
     this.#parts = parts;
     this.queue = new ShardQueue(parts.slices, replica.shardId);
@@ -75,10 +83,10 @@ export class Reads {
 
   /** A linearizable read. If `object` is given and has expired, the read waits for the expiry to be processed. */
   async read<T>(
-    work: Work,
+    work: GatedActivity,
     options: ObjectCallOptions,
     read: (machine: ShardMachine) => T,
-    object?: Called,
+    object?: CallTarget,
   ): Promise<T> {
     const limit = jobLimitOf(options, this.#replica.env.now());
     await this.#replica.readPoint(options);
@@ -103,24 +111,28 @@ export class Reads {
   }
 
   /** Runs a query that has passed its linearizable read barrier. */
-  answer(query: Admitted, arrivedMs: number): ObjectAnswer {
+  answer(query: AdmittedCall, arrivedMs: number): ObjectAnswer {
     this.#checkReadable("query");
     return this.#query("query", query, arrivedMs);
   }
 
-  #checkReadable(work: Work): void {
+  #checkReadable(work: GatedActivity): void {
     this.#replica.checkReadable();
     checkStillRuns(work, this.#replica.machine);
   }
 
-  #query(work: Work, { call, method, isDecided }: Admitted, arrivedMs = this.#replica.env.now()): ObjectAnswer {
+  #query(
+    work: GatedActivity,
+    { call, method, isDecided }: AdmittedCall,
+    arrivedMs = this.#replica.env.now(),
+  ): ObjectAnswer {
     const { machine, env, shardId } = this.#replica;
     const { application, admission, counters } = this.#parts;
     const startMs = env.now();
     const stored = machine.find(call.type, call.key);
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation) throw removedError(call);
-    let made: Tree | undefined;
-    const state = (): Tree => (made ??= stateOf(stored, method.definition, machine.level));
+    let made: StateContainer | undefined;
+    const state = (): StateContainer => (made ??= stateOf(stored, method.definition, machine.level));
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
     checkNotTooNew(work, stored, method.definition);
     if (!isDecided) admission.demand(call, method, state);
@@ -149,11 +161,11 @@ export class Reads {
    * version wrote. The latter are skipped only if no replica has their version. Otherwise the client gets the page from
    * that replica.
    */
-  leftOut(work: "keys" | "find", type: string): IsLeftOut {
+  leftOut(work: "keys" | "find", type: string): OmitKeyPredicate {
     const { machine } = this.#replica;
     const { expiry, application } = this.#parts;
     const highest = machine.highestVersion(type);
-    const skipsNewer = stops("tooNew", work) && highest < (machine.written.get(type) ?? 0);
+    const skipsNewer = conditionBlocks("tooNew", work) && highest < (machine.written.get(type) ?? 0);
     if (!skipsNewer && !expiry.isNeeded) return undefined;
     return (key) => {
       if (!skipsNewer || (machine.find(type, key)?.version ?? 0) <= highest)
@@ -171,7 +183,7 @@ export class Reads {
   async keys({ type, after: first, limit, caller }: ObjectListing, given: CallOptions): Promise<readonly string[]> {
     this.#parts.admission.admitListing(type, caller);
     const options = await this.#parts.splitCalls.wait("keys", given);
-    if (!mayRun("keys", this.#replica.machine)) throw refusalOf(this.#replica);
+    if (!mayRun("keys", this.#replica.machine)) throw splitRefusalError(this.#replica);
     const all: string[] = [];
     for (let after = first; ; ) {
       const range = { type, after, limit: Math.min(limit, LIMITS.objectListMax) - all.length };
@@ -189,14 +201,14 @@ export class Reads {
     const definition = admission.definition(type);
     admission.admitListing(type, caller);
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
-      throw unknownMember(type, "query", name, definition.queries);
+      throw unknownMemberError(type, "query", name, definition.queries);
     }
     const query = (key: string): ObjectAnswer =>
       this.#query("find", admission.admit({ type, key, name: name ?? "", args: NO_ARGUMENTS, caller }));
     const answerOf = name === undefined ? undefined : query;
     for (let request = first; ; ) {
       const answer = await this.read("find", options, (machine) => {
-        const page = foundPage(machine, definition, request, {
+        const page = readFindPage(machine, definition, request, {
           answerOf,
           isTimeUp: this.#pageTimer(),
           isLeftOut: this.leftOut(name === undefined ? "keys" : "find", type),
@@ -246,7 +258,11 @@ export class Reads {
     const query = this.#perDefinition(call.type, () => {
       const admitted = this.#parts.admission.admit(call);
       const { kind, what } = admitted.method;
-      if (kind !== "query") throw invalidBecause("isCommand", `${PHRASES.isCommand(what)}, expected a query to watch`);
+      if (kind !== "query")
+        throw invalidArgumentWithReason(
+          "isCommand",
+          `${STABLE_ERROR_PHRASES.isCommand(what)}, expected a query to watch`,
+        );
       return admitted;
     });
     return this.#watch(call, options, () => this.#query("watch", query()));

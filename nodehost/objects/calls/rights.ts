@@ -11,13 +11,13 @@
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { AuthorizeContext } from "../../../shared/objects/definition.js";
-import type { Tree } from "../../../shared/objects/value.js";
+import type { StateContainer } from "../../../shared/objects/value.js";
 import type { Application } from "../run/application.js";
 import { Draft } from "../state/draft.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 
 /** The first three arguments of `authorize`. */
-export interface Question {
+export interface AuthorizeArgs {
   readonly caller?: string | undefined;
   readonly key: string;
   readonly name: string;
@@ -29,7 +29,7 @@ type Verdict = ReturnType<Application["authorize"]>;
  * The last argument of `authorize`. It builds the state only on first access, because that may run `initial` or
  * `migrate`.
  */
-export function readOnly(state: () => Tree): AuthorizeContext<Tree> {
+export function lazyAuthorizeContext(state: () => StateContainer): AuthorizeContext<StateContainer> {
   let draft: Draft | undefined;
   return {
     get state() {
@@ -39,7 +39,7 @@ export function readOnly(state: () => Tree): AuthorizeContext<Tree> {
   };
 }
 
-export class Rights {
+export class ObjectAuthorizer {
   readonly #application: Application;
   /**
    * The types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper function does.
@@ -47,12 +47,12 @@ export class Rights {
   readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
   /** A placeholder context that detects whether `authorize` reads the state before the state is available. */
-  readonly #probe: AuthorizeContext<Tree>;
+  readonly #probe: AuthorizeContext<StateContainer>;
   #probes = 0;
 
   constructor(application: Application) {
     this.#application = application;
-    this.#probe = readOnly(() => {
+    this.#probe = lazyAuthorizeContext(() => {
       this.#probes += 1;
       throw new Error("the state is not read yet: authorize will be asked again with it");
     });
@@ -66,7 +66,7 @@ export class Rights {
    * Calls `authorize` without the state. Returns true if the caller is allowed regardless of the state, and false if
    * the verdict depends on it. Throws like `demand` if the caller is refused.
    */
-  admits(definition: ObjectDefinition, question: Question): boolean {
+  admits(definition: ObjectDefinition, question: AuthorizeArgs): boolean {
     if (definition.authorize === undefined) return true;
     if (this.usesState(definition)) return false;
     const probes = this.#probes;
@@ -81,7 +81,7 @@ export class Rights {
   }
 
   /** Calls `authorize`. Throws DL_ERR_NOT_AUTHORIZED if it refuses, or DL_ERR_COMMAND_FAILED if it throws. */
-  demand(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): void {
+  demand(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<StateContainer>): void {
     const verdict = this.#application.authorize(definition, question, context);
     if (verdict !== true) throw this.#errorOf(verdict, definition, question);
   }
@@ -90,7 +90,7 @@ export class Rights {
    * True if `authorize` allows the call. An exception counts as a denial and is not reported, so after a denial the
    * caller must call `demand`, which reports it.
    */
-  allows(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): boolean {
+  allows(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<StateContainer>): boolean {
     return this.#application.authorize(definition, question, context) === true;
   }
 
@@ -99,7 +99,7 @@ export class Rights {
    * until either changes. A command that changes only rows keeps the tag. The tag is random, so it reveals nothing
    * about the state, and no other replica or process has the same one.
    */
-  tagOf(definition: ObjectDefinition, stored: Stored | undefined): string {
+  tagOf(definition: ObjectDefinition, stored: StoredObject | undefined): string {
     const state = stored?.state ?? definition;
     const known = this.#tags.get(state);
     if (known?.definition === definition) return known.tag;
@@ -108,7 +108,11 @@ export class Rights {
     return tag;
   }
 
-  #errorOf(verdict: Exclude<Verdict, true>, definition: ObjectDefinition, { caller, key, name }: Question): OpError {
+  #errorOf(
+    verdict: Exclude<Verdict, true>,
+    definition: ObjectDefinition,
+    { caller, key, name }: AuthorizeArgs,
+  ): OpError {
     if (verdict !== false) return this.#application.authorizeFailure(definition, key, verdict.thrown);
     const what = `${name} of ${JSON.stringify(key)} to ${caller ?? "callers without a name"}`;
     return new OpError("DL_ERR_NOT_AUTHORIZED", `${definition.name}.authorize refuses ${what}`);

@@ -6,9 +6,9 @@
  * app.
  */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import type { Env } from "../../../shared/env/env.js";
-import { detailOf, invalidBecause, OpError } from "../../../shared/errors.js";
+import { detailOf, invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 
 /** The commands and queries of a module, by type. */
 export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
@@ -34,7 +34,7 @@ export class UnknownMethod extends OpError {
   }
 }
 
-export interface RolloutOptions {
+export interface RolloutDetectorOptions {
   readonly env: Pick<Env, "now" | "timers" | "random">;
   /** API addresses of the other hosts. */
   readonly others: () => readonly string[];
@@ -55,12 +55,12 @@ interface Survey {
   readonly names: Map<string, MethodNames>;
 }
 
-export class Rollout {
-  readonly #options: RolloutOptions;
+export class RolloutDetector {
+  readonly #options: RolloutDetectorOptions;
   /** The latest survey of the other hosts' methods, by app. */
   readonly #surveys = new Map<string, Survey>();
 
-  constructor(options: RolloutOptions) {
+  constructor(options: RolloutDetectorOptions) {
     this.#options = options;
   }
 
@@ -80,8 +80,8 @@ export class Rollout {
     const [address] = [...survey.names].find(([, names]) => unknown.isAmong(names)) ?? [];
     if (survey.names.size === 0) return unknown;
     if (address === undefined)
-      return invalidBecause("unknownEverywhere", detailOf(unknown) + PHRASES.unknownEverywhere);
-    const detail = `${PHRASES.deploying}: ${address} has ${unknown.what}, and this host does not`;
+      return invalidArgumentWithReason("unknownEverywhere", detailOf(unknown) + STABLE_ERROR_PHRASES.unknownEverywhere);
+    const detail = `${STABLE_ERROR_PHRASES.deploying}: ${address} has ${unknown.what}, and this host does not`;
     return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../../shared/errors.js";
 import { operationCall } from "../../../shared/objects/operations.js";
-import { type ObjectCall, typeForBrowser } from "../../../shared/objects/port.js";
+import { type ObjectCall, stripBrowserPrefix } from "../../../shared/objects/port.js";
 import { ELSEWHERE, SplitShards } from "../../../test/kit/split-shards.js";
 import { defineObject, encodeValue, objectApp } from "../../objects.js";
 import { checkStateMachine } from "../../testing.js";
@@ -11,7 +11,7 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { KeyspaceMeter } from "../metrics/keyspace-meter.js";
 import { objectMetrics } from "../metrics/object-metrics.js";
 import { levelEntry, messagesEntry, rewindEntry } from "../state/entry.js";
-import { FROZEN, freezeEntry, retireEntry, thawEntry } from "../state/split.js";
+import { FROZEN_SHARD_RESULT, freezeEntry, retireEntry, thawEntry } from "../state/split.js";
 import { plainMessage } from "../state/task.js";
 
 const INVALID = { code: "DL_ERR_INVALID_OPERATION" };
@@ -131,7 +131,7 @@ test("a forwarded call keeps its caller and its checks, and never becomes an ope
   const sent: Pick<ObjectCall, "type" | "isFromServer" | "needsSchema">[] = [];
   shards.onTheWay = ({ type, isFromServer = false, needsSchema = false, ...call }) => {
     sent.push({ type, isFromServer, needsSchema });
-    return { ...call, type: typeForBrowser(type) ?? type, needsSchema };
+    return { ...call, type: stripBrowserPrefix(type) ?? type, needsSchema };
   };
   const origins = [
     {},
@@ -257,7 +257,7 @@ test("the orders and the state of a split have these bytes", async () => {
     (await shards.snapshot()).map(hex).join(""),
     "1c00000005040000000000000400000000000000000203000300020200038040",
   );
-  assert.deepEqual(machine.update([{ index: 5, cmd: rewindEntry(9, 1, 0) }]), [FROZEN]);
+  assert.deepEqual(machine.update([{ index: 5, cmd: rewindEntry(9, 1, 0) }]), [FROZEN_SHARD_RESULT]);
 });
 
 test("damaged orders never stop a replica, and leave a state that snapshots hold", async () => {

@@ -10,19 +10,19 @@
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import {
-  BROWSER_MARK,
+  BROWSER_TYPE_PREFIX,
   isOperationCall,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectWatchOptions,
-  typeForBrowser,
+  stripBrowserPrefix,
 } from "../../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { verdictOf, type Work } from "../run/gate.js";
+import { type GatedActivity, verdictOf } from "../run/gate.js";
 import { CALL_TIMEOUT_MS, type ReplicaPort, splitError } from "../run/replica-port.js";
-import { Waits } from "../run/waits.js";
+import { WaitingCalls } from "../run/waits.js";
 import { shardStateOf } from "../state/shard-state.js";
 import { childOf } from "../state/split.js";
 
@@ -34,12 +34,12 @@ type Values = AsyncIterable<WatchedValue<unknown>>;
 
 export class SplitCalls {
   readonly #replica: ReplicaPort;
-  readonly #waits: Waits;
+  readonly #waits: WaitingCalls;
   #frozenSinceMs: number | undefined;
 
   constructor(replica: ReplicaPort) {
     this.#replica = replica;
-    this.#waits = new Waits(replica.env, `too many calls wait for the split of shard ${replica.shardId}`);
+    this.#waits = new WaitingCalls(replica.env, `too many calls wait for the split of shard ${replica.shardId}`);
   }
 
   /** Resumes the waiting calls so that they check again. Must be called when the shard's state may have changed. */
@@ -66,7 +66,7 @@ export class SplitCalls {
   }
 
   /** Resolves, to the options with the remaining timeout, when the split no longer makes this kind of request wait. */
-  async wait<Options extends CallOptions>(work: Work, given: Options, calls = 1): Promise<Options> {
+  async wait<Options extends CallOptions>(work: GatedActivity, given: Options, calls = 1): Promise<Options> {
     const { machine, shardId } = this.#replica;
     let options = given;
     while (verdictOf(work, machine) === "waits")
@@ -113,17 +113,17 @@ export class SplitCalls {
    */
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
-    if (typeForBrowser(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
+    if (stripBrowserPrefix(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
     // Do not forward an empty caller name. On the wire it equals no name, and `authorize` may trust a caller without a
     // name.
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
-    if (needsAuthorize) return { ...plain, type: BROWSER_MARK + type };
-    // Without TLS, a host trusts the caller's name only in a call with `BROWSER_MARK`. A watch that needs schemas has
-    // no marked form, so its name must have come from a certificate.
+    if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };
+    // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. A watch that needs
+    // schemas has no marked form, so its name must have come from a certificate.
     const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
-    return isMarked ? { ...plain, type: BROWSER_MARK + type, isFromServer: true } : plain;
+    return isMarked ? { ...plain, type: BROWSER_TYPE_PREFIX + type, isFromServer: true } : plain;
   }
 }
 

@@ -15,17 +15,17 @@ import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
-import type { Scope } from "../run/effect-scope.js";
+import type { EffectAttemptScope } from "../run/effect-scope.js";
 import type { Failures } from "../run/failures.js";
 import { reasonOf } from "../run/failures.js";
-import { fromOf } from "../run/method.js";
+import { storedVersionOfTask } from "../run/method.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { FinalFailure } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { type Completion, CompletionKind, effectOf, unknownOutcome } from "../state/task.js";
-import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
-import type { InsideCalls } from "./inside-calls.js";
+import { type Completion, CompletionKind, effectNameOfTask, unknownOutcome } from "../state/task.js";
+import { type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
+import type { EffectObjectCalls } from "./inside-calls.js";
 import { encodeResult, refusalAnswer } from "./result.js";
 
 /**
@@ -34,9 +34,9 @@ import { encodeResult, refusalAnswer } from "./result.js";
 const BLOCKS_MS = 1_000;
 
 /** The parts of a replica that an attempt uses. */
-export interface AttemptParts {
+export interface AttemptDeps {
   readonly application: Application;
-  readonly inside: Pick<InsideCalls, "call" | "optionsOf">;
+  readonly inside: Pick<EffectObjectCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
   readonly machine: Pick<ShardMachine, "level" | "find" | "definitions">;
   now(): number;
@@ -48,7 +48,7 @@ export interface AttemptParts {
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
 }
 
-export class Attempt implements Scope {
+export class Attempt implements EffectAttemptScope {
   readonly task: EffectTask;
   readonly effect: EffectDefinition;
   /** The number of this attempt, starting at 1. */
@@ -57,7 +57,7 @@ export class Attempt implements Scope {
   state: "claimed" | "running" | "ended" = "claimed";
   /** The pause that `run` has asked for with `RetryAfter`; 0 if it has not. */
   retryAfterMs = 0;
-  readonly #parts: AttemptParts;
+  readonly #parts: AttemptDeps;
   #timer: TimerHandle | undefined;
   #isInCall = false;
   /** The controller of the attempt's signal. Created lazily, because it costs more than the rest of an attempt. */
@@ -70,7 +70,7 @@ export class Attempt implements Scope {
    */
   #foreign: Set<string> | undefined;
 
-  constructor(task: EffectTask, effect: EffectDefinition, claimedMs: number, parts: AttemptParts) {
+  constructor(task: EffectTask, effect: EffectDefinition, claimedMs: number, parts: AttemptDeps) {
     this.task = task;
     this.effect = effect;
     this.number = task.attempts + 1;
@@ -79,7 +79,7 @@ export class Attempt implements Scope {
   }
 
   get what(): string {
-    return methodOf(this.task);
+    return qualifiedMethodName(this.task);
   }
 
   get key(): string {
@@ -96,7 +96,7 @@ export class Attempt implements Scope {
   begin(): void {
     const { timeoutMs = LIMITS.objectEffectMs } = this.effect;
     const { options } = this.#parts.application.effects;
-    const run = options.replaced?.get(effectNameOf(this.task)) ?? this.effect.run;
+    const run = options.replaced?.get(qualifiedEffectName(this.task)) ?? this.effect.run;
     this.state = "running";
     this.#timer = (options.timers ?? this.#parts.timers).after(timeoutMs, () => {
       const text = `${this.what} has not ended within ${timeoutMs} ms`;
@@ -117,7 +117,13 @@ export class Attempt implements Scope {
    */
   #trace(call: () => Promise<unknown>): Promise<unknown> {
     const { type, key } = this.task;
-    const context = { keyspace: this.#parts.keyspace?.(), type, key, name: effectOf(this.task), attempt: this.number };
+    const context = {
+      keyspace: this.#parts.keyspace?.(),
+      type,
+      key,
+      name: effectNameOfTask(this.task),
+      attempt: this.number,
+    };
     const aborted = new Promise<never>((_, reject) => {
       this.#endTrace = reject;
     });
@@ -164,7 +170,7 @@ export class Attempt implements Scope {
     return {
       id: task.label,
       key: task.key,
-      from: fromOf(task, stored, machine.definitions.get(task.type)?.version ?? 1),
+      from: storedVersionOfTask(task, stored, machine.definitions.get(task.type)?.version ?? 1),
       attempt: this.number,
       get signal() {
         return signal();
@@ -257,7 +263,11 @@ export interface FailedAttempt {
 }
 
 /** Passes the error of a failed effect attempt to the application's `onError` handler. */
-export function trackAttempt(failures: Failures, { task, attempt, answer }: FailedAttempt, isFinal: boolean): void {
+export function reportFailedAttempt(
+  failures: Failures,
+  { task, attempt, answer }: FailedAttempt,
+  isFinal: boolean,
+): void {
   const { type, key, name, label: id } = task;
   failures.track(answer, { kind: "effect", type, key, name, id, attempt, ...(isFinal && { isFinal }) });
 }
@@ -266,7 +276,7 @@ export function trackAttempt(failures: Failures, { task, attempt, answer }: Fail
  * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure for its report. Below
  * feature level 4, the log cannot hold that, so this host remembers the effect instead.
  */
-export function giveUp(
+export function giveUpEffect(
   replica: ReplicaPort,
   failures: Failures,
   { task, attempt, answer }: FailedAttempt,

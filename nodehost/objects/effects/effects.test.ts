@@ -11,7 +11,7 @@ import type { EffectContext, EffectOptions } from "../../../shared/objects/defin
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { copiedPayload } from "../admin/backup.js";
+import { rewriteSnapshotForRestore } from "../admin/backup.js";
 import { EffectHost } from "../run/effect-host.js";
 import { EffectBudget } from "../state/effect-budget.js";
 import { effectsEntry } from "../state/task-changes.js";
@@ -301,7 +301,7 @@ test("an attempt whose process has ended counts, and a paused copy runs nothing 
   await shards.world.run(100);
   const chunks = await shards.snapshot();
   const snapshot: Uint8Array[] = [];
-  for await (const chunk of copiedPayload(Readable.from(chunks), new Map())) snapshot.push(chunk);
+  for await (const chunk of rewriteSnapshotForRestore(Readable.from(chunks), new Map())) snapshot.push(chunk);
   await shards.restart(1, { snapshot });
   await shards.world.run(60_000);
   assert.deepEqual(

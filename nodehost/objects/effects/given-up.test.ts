@@ -10,10 +10,10 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { copiedPayload, readStoredWork } from "../admin/backup.js";
+import { readSnapshotInventory, rewriteSnapshotForRestore } from "../admin/backup.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
 import { levelEntry } from "../state/entry.js";
-import { forgetEntry, GivenUpEffects } from "../state/given-up.js";
+import { forgetGivenUpEntry, GivenUpEffects } from "../state/given-up.js";
 import { ObjectMachine } from "../state/machine.js";
 import { readHead } from "../state/snapshot.js";
 import { TaskKind } from "../state/task.js";
@@ -94,8 +94,8 @@ test("it outlasts a restart with its arguments and causes, apart from the tasks 
   const status = await shards.operate(1, "status", undefined);
   assert.deepEqual([status.failingCount, status.effects, status.givenUpCount], [0, undefined, 1]);
   assert.deepEqual(shards.replica().figures()?.givenUp, [{ type: "job", method: "work.run" }]);
-  const copy = copiedPayload(Readable.from(await shards.snapshot()), new Map());
-  assert.equal((await readStoredWork(copy)).effects, 0);
+  const copy = rewriteSnapshotForRestore(Readable.from(await shards.snapshot()), new Map());
+  assert.equal((await readSnapshotInventory(copy)).effects, 0);
   shards.aheadMs = LIMITS.objectGivenUpMs;
   await shards.call("b", "stop");
   assert.deepEqual(shards.machine().givenUp.stored, []);
@@ -158,7 +158,7 @@ test("on disk the list is the same after each start, and a repeated report is li
     return effectsEntry({ replicaId: 1, claims: [], reports: [{ id, attempt: 1, givenUp }] });
   });
   const counts: number[] = [];
-  for (const entryOf of [b, b, a, () => forgetEntry(memory.givenUp.stored.slice(1)), c]) {
+  for (const entryOf of [b, b, a, () => forgetGivenUpEntry(memory.givenUp.stored.slice(1)), c]) {
     const entries = [{ index: memory.index + 1, cmd: entryOf?.() ?? new Uint8Array() }];
     memory.update(entries);
     await disk.update(entries);
@@ -174,7 +174,7 @@ test("damaged entries do not make the machine throw", () => {
   machine.update([{ index: 1, cmd: levelEntry(4) }]);
   const report = { id: 1, attempt: 1, givenUp: { timeMs: 1, reason: "", error: "" } };
   const heads = [
-    forgetEntry([]).subarray(0, 2),
+    forgetGivenUpEntry([]).subarray(0, 2),
     effectsEntry({ replicaId: 1, claims: [], reports: [report] }).subarray(0, 8),
   ];
   const applies = (head: Uint8Array, rest: Uint8Array) =>

@@ -10,11 +10,11 @@
 
 import { OptionCheck } from "../../../shared/access/option-check.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
-import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
+import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { checkObjectOptions, type ObjectOptions } from "../../../shared/client/objects/object-options.js";
 import { pause } from "../../../shared/env/env.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
-import type { InsideMessage, Message } from "../../../shared/objects/message.js";
+import type { EffectCallMessage, Message } from "../../../shared/objects/message.js";
 import { operationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
@@ -53,7 +53,7 @@ interface Limit {
   readonly signal: AbortSignal;
 }
 
-export class InsideCalls {
+export class EffectObjectCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
   readonly #check = new OptionCheck("object() of an effect");
@@ -110,7 +110,7 @@ export class InsideCalls {
     }
   }
 
-  async #call(message: InsideMessage, idempotencyKey: string | undefined, limit: Limit): Promise<ObjectAnswer> {
+  async #call(message: EffectCallMessage, idempotencyKey: string | undefined, limit: Limit): Promise<ObjectAnswer> {
     const { env } = this.#replica;
     const endMs = env.now() + limit.timeoutMs;
     const shardId = await this.#shardOf(message.key, endMs, limit.signal);
@@ -123,7 +123,7 @@ export class InsideCalls {
     );
     if (idempotencyKey === undefined) return await this.#ids.send(shardId, limit.timeoutMs, send);
     if (shardId === this.#replica.shardId) this.#ids.noteTime(shardId, shardTime(this.#replica));
-    const { client, alias } = namesOf(message, [idempotencyKey]);
+    const { client, alias } = deriveIdempotentClientIds(message, [idempotencyKey]);
     return await this.#ids.sendNamed(shardId, client, limit.timeoutMs, (id) => send({ ...id, alias }));
   }
 

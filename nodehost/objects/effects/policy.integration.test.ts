@@ -10,7 +10,7 @@ import { defineObject, GiveUp, RetryAfter } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { EffectHost } from "../run/effect-host.js";
-import { backoffOf, namedRetryAt, pauseMs } from "../run/retry-delays.js";
+import { backoffOf, pauseMs, retryAfterDueMs } from "../run/retry-delays.js";
 
 const never = (): Promise<never> => new Promise(() => {});
 const down = (): Promise<never> => Promise.reject(new Error("down"));
@@ -77,8 +77,8 @@ test("jitter spreads every step of the backoff within its bounds, and never shor
   const backoff = backoffOf({ retry: { minMs: 10, maxMs: 48 } });
   const steps = [0, 1, 2, 3, 5_000].map((failures) => range(() => pauseMs(backoff, failures, random)).join("-"));
   assert.deepEqual(steps, ["10-15", "20-30", "32-48", "32-48", "32-48"]);
-  assert.equal(range(() => namedRetryAt(0, 99.5, random)).join("-"), "100-109");
-  assert.ok(namedRetryAt(1, Number.MAX_VALUE, random) < 8.64e15);
+  assert.equal(range(() => retryAfterDueMs(0, 99.5, random)).join("-"), "100-109");
+  assert.ok(retryAfterDueMs(1, Number.MAX_VALUE, random) < 8.64e15);
 });
 
 test("effects and timers that have failed together do not run again together", async () => {

@@ -3,10 +3,10 @@
  * across effect names, then across the objects that have effects of that name. The effects of one object keep their
  * order.
  *
- * The queue may hold tasks that have changed or are gone. `Turns.begin` skips those.
+ * The queue may hold tasks that have changed or are gone. `EffectStarter.begin` skips those.
  */
 
-import { type EffectTask, effectNameOf } from "../state/task-store.js";
+import { type EffectTask, qualifiedEffectName } from "../state/task-store.js";
 import { TaskHeap } from "../tasks/task-heap.js";
 
 /** A queue of two stacks, because `shift` is slow on a long array. */
@@ -17,7 +17,7 @@ interface TaskQueue {
 }
 
 /** Decides which effects may begin. */
-export interface Turns {
+export interface EffectStarter {
   hasRoom(effect: string): boolean;
   objectHasRoom(effect: string, incarnation: number): boolean;
   begin(task: EffectTask): void;
@@ -60,7 +60,7 @@ export class EffectQueue {
   }
 
   /** Starts due effects round-robin, until none of them can get a slot. */
-  serve(now: number, turns: Turns): void {
+  serve(now: number, turns: EffectStarter): void {
     for (let task = this.#later.first; task !== undefined && task.dueMs <= now; task = this.#later.first) {
       this.#later.pop();
       this.#queueOf(task).added.push(task);
@@ -88,7 +88,7 @@ export class EffectQueue {
   }
 
   #queueOf(task: EffectTask): TaskQueue {
-    const effect = effectNameOf(task);
+    const effect = qualifiedEffectName(task);
     const { incarnation } = task;
     const queues = this.#due.get(effect) ?? new Map<number, TaskQueue>();
     const queue = queues.get(incarnation) ?? { incarnation, added: [], next: [] };

@@ -14,16 +14,16 @@ import { LIMITS } from "../../../shared/limits.js";
 import { intendedRefusal } from "../../../shared/objects/refusal.js";
 import { DEPTH_MAX, PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
 import {
+  formatPropertyPath,
   isDate,
   isMap,
   isPlain,
   isSet,
   millisecondsOf,
   type Plain,
-  placeOf,
 } from "../../../shared/objects/value-kinds.js";
-import { cut } from "../../../shared/text/thrown.js";
-import { within } from "../run/context.js";
+import { truncateText } from "../../../shared/text/thrown.js";
+import { takeBytesWithinLimit } from "../run/context.js";
 import { ERROR_CHARS_MAX, reasonOf, textOf } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 
@@ -51,7 +51,11 @@ export function refusalAnswer(error: unknown, level: number): Answer | undefined
   try {
     return { kind: AnswerKind.Refused, code, value: encode(refusal.data) };
   } catch (cause) {
-    return { kind: AnswerKind.Refused, code, value: encode({ notStored: cut(reasonOf(cause), ERROR_CHARS_MAX) }) };
+    return {
+      kind: AnswerKind.Refused,
+      code,
+      value: encode({ notStored: truncateText(reasonOf(cause), ERROR_CHARS_MAX) }),
+    };
   }
 }
 
@@ -62,7 +66,7 @@ function encodeData(value: unknown, what: string, bytesMax: number, level: numbe
   } catch {
     writer.begin(what, PORTABLE, level).value(new DataCopier(what, bytesMax).copy(value, false));
   }
-  return within(bytesMax, writer);
+  return takeBytesWithinLimit(bytesMax, writer);
 }
 
 /** Copies a value, and replaces class instances with their data. It leaves all other errors to the writer. */
@@ -132,7 +136,7 @@ class DataCopier {
     try {
       return (value as { toJSON(key: string): unknown }).toJSON(String(this.#path.at(-1) ?? ""));
     } catch (error) {
-      throw this.#refusal(`has a toJSON that throws ${cut(textOf(error), 200)}`);
+      throw this.#refusal(`has a toJSON that throws ${truncateText(textOf(error), 200)}`);
     }
   }
 
@@ -155,7 +159,7 @@ class DataCopier {
   }
 
   #refusal(reason: string): OpError {
-    const place = this.#path.length === 0 ? "" : `: the value at ${placeOf(this.#path)}`;
+    const place = this.#path.length === 0 ? "" : `: the value at ${formatPropertyPath(this.#path)}`;
     return invalid(`${this.#what}${place} ${reason}: return only the data that you need`);
   }
 }

@@ -17,9 +17,9 @@
 
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
-import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
-import { cut } from "../../../shared/text/thrown.js";
+import { truncateText } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { failure } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
@@ -27,20 +27,20 @@ import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectHost } from "../run/effect-host.js";
 import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-host.js";
 import { readTaskError } from "../run/failures.js";
-import { newerReason, verdictOf } from "../run/gate.js";
+import { newerTaskReason, verdictOf } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
-import { commit, frozenError, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { backoffOf, namedRetryAt, pauseMs } from "../run/retry-delays.js";
+import { commit, frozenError, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { backoffOf, pauseMs, retryAfterDueMs } from "../run/retry-delays.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { Requeue, UnsentRequeues } from "../run/unsent-requeues.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { isInherited } from "../state/split.js";
-import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
+import { isInheritedReplicaId } from "../state/split.js";
+import { type Completion, CompletionKind, effectNameOfTask, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
-import { AWAITS_VERSION_MS, type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
+import { AWAITS_VERSION_MS, type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
 import { sendToChildren } from "../tasks/inherited-attempts.js";
-import { Attempt, type AttemptParts, giveUp, trackAttempt } from "./attempt.js";
-import { EffectQueue, type Turns } from "./queue.js";
+import { Attempt, type AttemptDeps, giveUpEffect, reportFailedAttempt } from "./attempt.js";
+import { EffectQueue, type EffectStarter } from "./queue.js";
 import { StallWatch } from "./stalls.js";
 
 const BEAT_MS = 500;
@@ -72,8 +72,8 @@ interface StoppedAttempt {
   readonly hasBegun: boolean;
 }
 
-export interface EffectParts extends Pick<AttemptParts, "application" | "inside"> {
-  readonly slices: CallSlices;
+export interface EffectRunnerDeps extends Pick<AttemptDeps, "application" | "inside"> {
+  readonly slices: CallScheduler;
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
@@ -96,9 +96,9 @@ export class EffectRunner {
    */
   readonly #starts: ShardQueue;
   readonly #replica: ReplicaPort;
-  readonly #parts: EffectParts;
+  readonly #parts: EffectRunnerDeps;
   readonly #host: EffectHost;
-  readonly #attemptParts: AttemptParts;
+  readonly #attemptParts: AttemptDeps;
   /** This replica's attempts by task id, from their claim until their report is applied. */
   readonly #attempts = new Map<number, Attempt>();
   /**
@@ -128,7 +128,7 @@ export class EffectRunner {
   #isStopping = false;
   #hasSentEarlier = false;
 
-  constructor(replica: ReplicaPort, parts: EffectParts) {
+  constructor(replica: ReplicaPort, parts: EffectRunnerDeps) {
     this.#replica = replica;
     this.#starts = new ShardQueue(parts.slices, replica.shardId);
     this.#parts = parts;
@@ -257,7 +257,7 @@ export class EffectRunner {
     const { shardId, machine } = this.#replica;
     const items = await unsent.of(shardId);
     if (items.length > 0) {
-      await this.#replica.readPoint(OWN_REQUEST);
+      await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
       // A shard that was restored from a backup may have given the id of the task to another effect.
       const reports = items
         .filter(([, , id, , label]) => this.#isForwarding || this.#stored(id)?.label === label)
@@ -380,7 +380,7 @@ export class EffectRunner {
     if (this.#nextReports().length === this.#reports.length) {
       const turns = this.#turns;
       for (const task of this.#parts.called()) {
-        const effect = effectNameOf(task);
+        const effect = qualifiedEffectName(task);
         if (turns.hasRoom(effect) && turns.objectHasRoom(effect, task.incarnation)) turns.begin(task);
       }
       queue.serve(now, turns);
@@ -410,9 +410,10 @@ export class EffectRunner {
       // purpose, and its attempt is requeued.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
-      if (!wasRemoved && !this.#isSilent(heardMs + (isInherited(task.runner) ? INHERITED_EXTRA_MS : 0))) continue;
+      if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? INHERITED_EXTRA_MS : 0)))
+        continue;
       this.#heardMs.delete(id);
-      const text = `the host of attempt ${task.attempts} of ${methodOf(task)} has stopped or lost contact`;
+      const text = `the host of attempt ${task.attempts} of ${qualifiedMethodName(task)} has stopped or lost contact`;
       if (wasRemoved) this.#stopped(task, { attempt: task.attempts, runner: task.runner, hasBegun: true });
       else this.#failed(task, task.attempts, failure(text));
     }
@@ -440,7 +441,8 @@ export class EffectRunner {
     const isOnly = hasBegun && this.#effectOf(task)?.attempts === 1;
     if (!isOnly && shardSupports(this.#replica.machine.level, "requeues"))
       this.#reports.push({ id: task.id, attempt, requeuedBy: runner });
-    else this.#failed(task, attempt, failure(`the host or the replica was stopped during ${methodOf(task)}`));
+    else
+      this.#failed(task, attempt, failure(`the host or the replica was stopped during ${qualifiedMethodName(task)}`));
   }
 
   #currentQueue(): EffectQueue {
@@ -467,7 +469,7 @@ export class EffectRunner {
     }
   }
 
-  readonly #turns: Turns = {
+  readonly #turns: EffectStarter = {
     hasRoom: (effect) =>
       !this.#isStopping &&
       this.#reports.length < REPORTS_MAX &&
@@ -491,7 +493,7 @@ export class EffectRunner {
   #claim(task: EffectTask): void {
     const effect = this.#effectOf(task);
     const { attempts, uncounted = 0 } = task;
-    const newer = newerReason(this.#replica.machine, task, undefined);
+    const newer = newerTaskReason(this.#replica.machine, task, undefined);
     if (newer !== undefined) {
       const error = this.#parts.application.failures.textOfTask(failure(newer), shardTime(this.#replica));
       this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_VERSION_MS, error } });
@@ -500,7 +502,7 @@ export class EffectRunner {
     }
     const reason = effect
       ? this.#parts.crashGuard.blockReason(task)
-      : `the module has no effect ${task.type}.${effectOf(task)}`;
+      : `the module has no effect ${task.type}.${effectNameOfTask(task)}`;
     const isUsedUp = attempts - uncounted >= (effect?.attempts ?? Number.POSITIVE_INFINITY);
     if (effect === undefined || reason !== undefined || isUsedUp) {
       this.#failed(task, attempts, failure(reason ?? readTaskError(task.error).error));
@@ -511,17 +513,17 @@ export class EffectRunner {
     this.#holding.add(attempt);
     this.#unclaimed.push(attempt);
     this.#countSlot(task, 1);
-    this.#host.take(effectNameOf(task), this.job, effect.concurrency);
+    this.#host.take(qualifiedEffectName(task), this.job, effect.concurrency);
     this.stalls.start();
   }
 
   #effectOf(task: EffectTask): EffectDefinition | undefined {
     const { effects = {} } = this.#replica.machine.definitions.get(task.type) ?? {};
-    return Object.hasOwn(effects, effectOf(task)) ? effects[effectOf(task)] : undefined;
+    return Object.hasOwn(effects, effectNameOfTask(task)) ? effects[effectNameOfTask(task)] : undefined;
   }
 
   #countSlot(task: EffectTask, change: 1 | -1): void {
-    const name = `${task.incarnation} ${effectNameOf(task)}`;
+    const name = `${task.incarnation} ${qualifiedEffectName(task)}`;
     const count = (this.#slots.get(name) ?? 0) + change;
     if (count === 0) this.#slots.delete(name);
     else this.#slots.set(name, count);
@@ -531,7 +533,7 @@ export class EffectRunner {
     this.stalls.check();
     if (!this.#holding.delete(attempt)) return;
     this.#countSlot(attempt.task, -1);
-    this.#host.release(effectNameOf(attempt.task));
+    this.#host.release(qualifiedEffectName(attempt.task));
     this.job.wake();
   }
 
@@ -571,7 +573,8 @@ export class EffectRunner {
   #failed(task: EffectTask, attempt: number, answer: Answer, retryAfterMs = 0): void {
     // If the effect waits for a newer version, do not apply this host's attempt limit: that version may have another
     // one.
-    const effect = newerReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
+    const effect =
+      newerTaskReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
     const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};
     const counted = attempt - (task.uncounted ?? 0);
     if (counted >= attempts) {
@@ -581,15 +584,15 @@ export class EffectRunner {
     }
     const now = shardTime(this.#replica);
     const error = this.#isShortOfHeap(task)
-      ? cut(answer.code, SHORT_ERROR_CHARS)
+      ? truncateText(answer.code, SHORT_ERROR_CHARS)
       : this.#parts.application.failures.textOfTask(answer, now);
     const { random } = this.#parts.application;
     const dueMs =
       retryAfterMs > 0
-        ? namedRetryAt(now, retryAfterMs, random)
+        ? retryAfterDueMs(now, retryAfterMs, random)
         : now + pauseMs(backoffOf(effect), task.failures, random);
     this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
-    trackAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
+    reportFailedAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
@@ -599,7 +602,7 @@ export class EffectRunner {
    */
   #isShortOfHeap(task: EffectTask): boolean {
     const { budgets, machine } = this.#replica;
-    return budgets.hostFullness("effects") > 1 && machine.tasks.effectBudget.isLarge(effectNameOf(task));
+    return budgets.hostFullness("effects") > 1 && machine.tasks.effectBudget.isLarge(qualifiedEffectName(task));
   }
 
   #conclude(task: EffectTask, attempt: number, completion: Completion, answer: Answer): void {
@@ -607,10 +610,11 @@ export class EffectRunner {
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
     const { failures } = this.#parts.application;
     const failed = { task, attempt, answer };
-    const givenUp = hasReturned || isWanted ? undefined : giveUp(this.#replica, failures, failed, completion);
+    const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
     // A refusal that `failed` handles is an answer, not an error.
-    if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted)) trackAttempt(failures, failed, true);
+    if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted))
+      reportFailedAttempt(failures, failed, true);
     if (completion.kind === CompletionKind.Unknown)
       this.#warn(task, answer, "an effect is not retried, and may or may not have happened");
     else if (!hasReturned && !isWanted)
@@ -623,9 +627,9 @@ export class EffectRunner {
    */
   #warn(task: EffectTask, { code, thrown }: Answer, message: string): void {
     const { env } = this.#replica;
-    const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
+    const leftOut = this.#host.takeLogLine(qualifiedMethodName(task), env.now());
     if (leftOut === undefined) return;
-    const fields = { method: methodOf(task), key: task.key, id: task.label, reason: code, ...thrown };
+    const fields = { method: qualifiedMethodName(task), key: task.key, id: task.label, reason: code, ...thrown };
     env.logger.warn({ ...fields, ...(leftOut > 0 && { leftOut }) }, message);
   }
 

@@ -9,7 +9,7 @@ import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { Application } from "../run/application.js";
 import { EffectLease } from "../run/effect-host.js";
 import type { ReplicaPort } from "../run/replica-port.js";
-import { type EffectTask, methodOf } from "../state/task-store.js";
+import { type EffectTask, qualifiedMethodName } from "../state/task-store.js";
 import { Attempt } from "./attempt.js";
 import { StallWatch } from "./stalls.js";
 
@@ -85,7 +85,7 @@ test("an attempt that blocks is named in the log and for object errors, before a
     }
     watch.check();
     assert.match(lines.join(), /^job\.render\.run blocked the event loop, which stood still for 4000 ms: [^,]*$/);
-    assert.deepEqual(application.failures.recent([1]).map(methodOf), ["job.render.run"]);
+    assert.deepEqual(application.failures.recent([1]).map(qualifiedMethodName), ["job.render.run"]);
     assert.equal(application.effects.lease.extraMs(nowMs), 8_000);
   }
 });

@@ -1,16 +1,25 @@
 /** `find` and `follow` over HTTP. Their options are the one argument of the request. */
 
-import { type DataRoute, finders, follower } from "../../../shared/client/objects/data-calls.js";
-import { roundsWithin } from "../../../shared/client/objects/find-wait.js";
-import type { Successors } from "../../../shared/client/objects/successors.js";
+import {
+  createFollowTransport,
+  createShardFinders,
+  type DataRoute,
+} from "../../../shared/client/objects/data-calls.js";
+import { createIndexRetrySchedule } from "../../../shared/client/objects/find-wait.js";
+import type { FindSplitSuccessors } from "../../../shared/client/objects/successors.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { OnWarning } from "../../../shared/objects/call-warnings.js";
-import { countOf } from "../../../shared/objects/collection.js";
+import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { cursorOf, readCursor } from "../../../shared/objects/cursor.js";
-import { findIn } from "../../../shared/objects/find.js";
-import { followIn, pageAt, positionOf, type Start } from "../../../shared/objects/follow.js";
+import { findAcrossShards } from "../../../shared/objects/find.js";
+import {
+  type FollowStart,
+  fetchFollowPage,
+  followCollection,
+  parseFollowOptions,
+} from "../../../shared/objects/follow.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
@@ -39,7 +48,7 @@ function optionsIn({ args }: ObjectCall): unknown {
 
 interface FoundShards {
   readonly shardIds: readonly ShardId[];
-  readonly successors: Successors;
+  readonly successors: FindSplitSuccessors;
   readonly timeoutMs: number;
 }
 
@@ -51,11 +60,16 @@ export async function findJson(
   onWarning: OnWarning,
 ): Promise<string> {
   const options = optionsIn(call);
-  countOf(Object(options).limit, "limit of find", LIMITS.objectListMax);
+  checkWholeNumber(Object(options).limit, "limit of find", LIMITS.objectListMax);
   const hits: string[] = [];
   let chars = 0;
-  const target = { type: call.type, index: call.name, rounds: roundsWithin(timeoutMs) };
-  for await (const hit of findIn(finders(route, shardIds, successors), target, options, onWarning)) {
+  const target = { type: call.type, index: call.name, rounds: createIndexRetrySchedule(timeoutMs) };
+  for await (const hit of findAcrossShards(
+    createShardFinders(route, shardIds, successors),
+    target,
+    options,
+    onWarning,
+  )) {
     const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {
@@ -66,7 +80,7 @@ export async function findJson(
   return `[${hits.join(",")}]`;
 }
 
-export interface Reader {
+export interface FollowStreamClient {
   /** The header Last-Event-ID, which an EventSource sends when it reconnects. It overrides `after` and `last`. */
   readonly lastId: string | undefined;
   readonly onTail: () => void;
@@ -81,30 +95,34 @@ export interface Reader {
  * Yields the rows of a followed collection as server-sent events. If the reader has set `untilRemoved` and the object
  * is gone, it yields nothing and does not call `onTail`.
  */
-export async function* followEvents(route: DataRoute, call: ObjectCall, reader: Reader): AsyncGenerator<ServerEvent> {
+export async function* followEvents(
+  route: DataRoute,
+  call: ObjectCall,
+  reader: FollowStreamClient,
+): AsyncGenerator<ServerEvent> {
   const { lastId, onTail, signal } = reader;
-  const asked = positionOf(optionsIn(call));
+  const asked = parseFollowOptions(optionsIn(call));
   if (lastId === REMOVED && asked.untilRemoved === true) return;
-  const position: Start = { ...(lastId ? positionAt(lastId) : asked), untilRemoved: asked.untilRemoved, signal };
+  const position: FollowStart = { ...(lastId ? positionAt(lastId) : asked), untilRemoved: asked.untilRemoved, signal };
   const followed = { type: call.type, key: call.key, collection: call.name };
-  const transport = follower(route, async () => reader.shardId());
+  const transport = createFollowTransport(route, async () => reader.shardId());
   if (position.last !== undefined) {
     // Send the starting position first. A reader that lost its connection before the first row would otherwise count
     // `last` from a later end of the collection, and miss rows.
-    await pageAt(transport, followed, position, signal);
+    await fetchFollowPage(transport, followed, position, signal);
     yield { index: cursorOf(position.born, position.after) };
   }
   let isRemoved = false;
   const onRemoved = (): void => {
     isRemoved = true;
   };
-  for await (const row of followIn(transport, followed, position, { onTail, onRemoved })) {
+  for await (const row of followCollection(transport, followed, position, { onTail, onRemoved })) {
     yield { index: cursorOf(position.born, row.key), json: valueToJson({ key: row.key, value: row.value }) };
   }
   if (isRemoved && reader.isAccepted()) yield { name: REMOVED, index: REMOVED, json: "{}" };
 }
 
-function positionAt(id: string): Start {
+function positionAt(id: string): FollowStart {
   const position = readCursor(id);
   if (position === undefined) throw invalid("Last-Event-ID is not the id of an event of follow");
   return position;

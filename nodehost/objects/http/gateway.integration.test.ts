@@ -10,7 +10,7 @@ import { type TestContext, test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { gzipSync } from "node:zlib";
 import { HostClient, MasterClient } from "../../../shared/client/index.js";
-import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
+import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { Deployment } from "../../../test/kit/deployment.js";
@@ -277,8 +277,8 @@ async function keys({ call, hosts }: Opened): Promise<void> {
 test("an idempotency key has the call id that version 0.2 gives it, so a retry during an upgrade finds its answer", () => {
   const call = { caller: "alice", type: "account", key: "a", name: "add" };
   const [bare, quoted] = ["DaCKlD0_TuXUI3QJwky492M56BlhBevE3Sz10W_Bjj0", "GnqgEW_15vmt9nZZas4suuEwedJ0rXuTMnEIv-Nf6IQ"];
-  assert.deepEqual(namesOf(call, ["k1"]), { client: bare, alias: quoted });
-  assert.deepEqual(namesOf(call, ['"k1"']), { client: quoted, alias: bare });
+  assert.deepEqual(deriveIdempotentClientIds(call, ["k1"]), { client: bare, alias: quoted });
+  assert.deepEqual(deriveIdempotentClientIds(call, ['"k1"']), { client: quoted, alias: bare });
 });
 
 async function wrongRequests({ call, send }: Opened): Promise<void> {

@@ -8,16 +8,16 @@
 
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
+import { type AuthorizedRequest, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
-import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
+import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { isRefusal } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
@@ -27,7 +27,7 @@ import { HostPeers } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
 import { findJson, followEvents, type ServerEvent } from "./data-requests.js";
 import { type Failure, failureOf, HttpError, RETRY_SECONDS } from "./failure.js";
-import { HangUps } from "./hang-ups.js";
+import { CallerTimeoutEstimator } from "./hang-ups.js";
 import { OpenCalls } from "./open-calls.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, readCall, targetOf } from "./request.js";
@@ -96,7 +96,7 @@ class Gateway {
   readonly #ids: CallIds;
   readonly #waiting: WaitingConnections;
   readonly #open: OpenCalls;
-  readonly #hangUps: HangUps;
+  readonly #hangUps: CallerTimeoutEstimator;
 
   constructor(host: ObjectHost, options: ServeObjectsOptions) {
     const { mutualTls, tokenFile } = host.options;
@@ -109,7 +109,7 @@ class Gateway {
     this.#ids = new CallIds(() => host.time());
     this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
     this.#open = new OpenCalls(host.slicer.calls.meter);
-    this.#hangUps = new HangUps(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);
+    this.#hangUps = new CallerTimeoutEstimator(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);
   }
 
   createServer(): Server {
@@ -136,7 +136,7 @@ class Gateway {
   async #answer(exchange: Exchange): Promise<void> {
     const { request, response, watch } = exchange;
     const { socket } = request;
-    let admission: Admission | undefined;
+    let admission: AuthorizedRequest | undefined;
     let call: HttpCall | undefined;
     try {
       const target = targetOf(request);
@@ -187,7 +187,7 @@ class Gateway {
         const answer = await this.#hangUps.call(shardId, socket, ({ timeoutMs, signal }) =>
           this.#call(routeOf(timeoutMs), call, request, signal),
         );
-        this.#send(exchange, { status: 200, json: valueToJson(returnedBy(answer) ?? null) });
+        this.#send(exchange, { status: 200, json: valueToJson(unwrapAnswer(answer) ?? null) });
       }
     } finally {
       endCall?.();
@@ -211,7 +211,10 @@ class Gateway {
   #call(route: Route, call: ObjectCall, request: IncomingMessage, signal?: AbortSignal): Promise<ObjectAnswer> {
     if (request.method !== "POST") return route.call(call, signal);
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
-    return route.command(this.#ids, call.shardId, call, { signal, names: keys && namesOf(call, keys) });
+    return route.command(this.#ids, call.shardId, call, {
+      signal,
+      names: keys && deriveIdempotentClientIds(call, keys),
+    });
   }
 
   async #serveData(
@@ -304,7 +307,7 @@ class Gateway {
 async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerEvent> {
   // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
   for await (const { value, index } of route.watch(call.shardId, encodeWatchQuery(call), signal)) {
-    if (!signal.aborted) yield { index, json: valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null) };
+    if (!signal.aborted) yield { index, json: valueToJson(unwrapAnswer(decodeWatchAnswer(value, index)) ?? null) };
   }
 }
 

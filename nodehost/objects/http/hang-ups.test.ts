@@ -4,14 +4,14 @@ import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
 import { OpError } from "../../../shared/errors.js";
-import { HangUps } from "./hang-ups.js";
+import { CallerTimeoutEstimator } from "./hang-ups.js";
 
 const TIMEOUT_MS = 10_000;
 
 function open() {
   const clock = { nowMs: 0 };
   const meter = { droppedHttpCalls: 0 };
-  const hangUps = new HangUps(() => clock.nowMs, meter, TIMEOUT_MS);
+  const hangUps = new CallerTimeoutEstimator(() => clock.nowMs, meter, TIMEOUT_MS);
   const begin = (shardId = 1) => {
     const connection = new PassThrough();
     const sent = { timeoutMs: 0, settle: (_error?: OpError): void => {} };

@@ -84,7 +84,7 @@ class SlowShard {
   }
 }
 
-export class HangUps {
+export class CallerTimeoutEstimator {
   readonly #now: () => TimeMs;
   readonly #meter: Pick<OverloadMeter, "droppedHttpCalls">;
   readonly #timeoutMs: number;

@@ -9,7 +9,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { objectOf } from "../state/task-store.js";
+import { objectIdOf } from "../state/task-store.js";
 
 export const CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */
@@ -48,7 +48,7 @@ export class OpenCalls {
   /** Like `addRequest`, for the call that a request makes once its shard is known. */
   addCall(call: Pick<ObjectCall, "shardId" | "type" | "key">): () => void {
     const { shardId } = call;
-    const object = `${shardId} ${objectOf(call)}`;
+    const object = `${shardId} ${objectIdOf(call)}`;
     const isHotObject = this.#calls >= CALLS_MAX && (this.#byObject.get(object) ?? 0) >= HOT_OBJECT_CALLS;
     const isHotShard = this.#calls >= 2 * CALLS_MAX && (this.#byShard.get(shardId) ?? 0) >= HOT_SHARD_CALLS;
     if (isHotObject || isHotShard) {

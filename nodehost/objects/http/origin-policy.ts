@@ -3,7 +3,7 @@
  * user opens, so without these checks a foreign page could call hosts in the user's network.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { isOwnName } from "../../../shared/access/index.js";
+import { isAllowedHostName } from "../../../shared/access/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../../../shared/input/origins.js";
 import { HttpError } from "./failure.js";
@@ -43,7 +43,7 @@ export class OriginPolicy {
     }
     // With TLS the browser has checked the host name against the certificate, which prevents DNS rebinding.
     if (host === this.#lastOwn || "encrypted" in request.socket) return;
-    if (isOwnName(host, this.#names)) {
+    if (isAllowedHostName(host, this.#names)) {
       this.#lastOwn = host;
       return;
     }

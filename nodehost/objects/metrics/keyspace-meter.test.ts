@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TextMetrics } from "../../../shared/env/text-metrics.js";
-import { OBJECT_ROWS_MAX, OTHER } from "../../../shared/types/object-reports.js";
+import { OBJECT_ROWS_MAX, OTHER_ROW_NAME } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, Refusal } from "../../objects.js";
 import { readTaskError } from "../run/failures.js";
@@ -128,7 +128,9 @@ test("labels are bounded, hold no keys, and are escaped", () => {
   const text = new TextMetrics();
   for (const family of objectMetrics(measurement)) text.family(family);
   const lines = text.render().split("\n");
-  assert.ok(lines.includes(`drumline_object_runs_total{keyspace="main",type="${OTHER}",method="",outcome="failed"} 3`));
+  assert.ok(
+    lines.includes(`drumline_object_runs_total{keyspace="main",type="${OTHER_ROW_NAME}",method="",outcome="failed"} 3`),
+  );
   assert.ok(
     lines.includes(
       'drumline_object_run_seconds_bucket{keyspace="main",type="job",method="a\\"\\\\\\n\tü0",le="+Inf"} 1',

@@ -12,21 +12,21 @@ import {
   type KeyspaceReport,
   type MethodName,
   OBJECT_ROWS_MAX,
-  OTHER,
+  OTHER_ROW_NAME,
   REPORTED_KEYSPACES_MAX,
   type ShardBudget,
 } from "../../../shared/types/object-reports.js";
-import { noTimedRuns, type TakenRuns, type TimedRuns } from "../run/method-counters.js";
-import { shownName } from "../state/task.js";
+import { emptyTimedRuns, type MethodRunCounts, type TimedRuns } from "../run/method-counters.js";
+import { taskDisplayName } from "../state/task.js";
 import { NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
-import type { ShardFigures } from "./shard-figures.js";
+import type { ObjectShardStats } from "./shard-figures.js";
 
 /** The part of a replica that the meter reads. */
 export interface Measured {
   readonly shardId: ShardId;
   readonly takesCalls?: boolean;
-  takeRuns(): TakenRuns;
-  figures(): ShardFigures | undefined;
+  takeRuns(): MethodRunCounts;
+  figures(): ObjectShardStats | undefined;
 }
 
 export interface MeterOptions {
@@ -46,7 +46,7 @@ interface Peak {
 }
 
 /** The combined metrics of the shards of one keyspace that this host leads. */
-export interface LedShards {
+export interface LeaderShardTotals {
   shards: number;
   rows: number;
   unfilled: number;
@@ -63,14 +63,14 @@ export interface LedShards {
   frozen: number;
   frozenMs: number;
   /** The total size of the change logs, and the shortest time that one of them reaches back. */
-  changeLog?: ShardFigures["changeLog"];
+  changeLog?: ObjectShardStats["changeLog"];
   readonly budgets: Record<ShardBudget, Peak>;
 }
 
 /** The metrics of a host's objects at one moment. */
 export interface Measurement {
   /** All keyspaces that have a replica here. */
-  readonly keyspaces: ReadonlyMap<string, LedShards>;
+  readonly keyspaces: ReadonlyMap<string, LeaderShardTotals>;
   readonly objects: readonly Row<{ count: number }>[];
   readonly failing: readonly Row<FailingCounts>[];
   readonly givenUp: readonly Row<{ count: number }>[];
@@ -95,7 +95,7 @@ const NO_PEAK: Peak = { value: 0, shardId: 0 };
 
 export class KeyspaceMeter {
   readonly #options: MeterOptions;
-  readonly #totals = new Tables(noTimedRuns);
+  readonly #totals = new Tables(emptyTimedRuns);
   /**
    * Each replica's last known keyspace, so that its final runs are still counted after a split has removed it from the
    * keyspace.
@@ -110,7 +110,7 @@ export class KeyspaceMeter {
   }
 
   measure(): Measurement {
-    const keyspaces = new Map<string, LedShards>();
+    const keyspaces = new Map<string, LeaderShardTotals>();
     const objects = new Tables(() => ({ count: 0 }));
     const failing = new Tables<FailingCounts>(() => ({ count: 0, stopped: 0 }));
     const givenUp = new Tables(() => ({ count: 0 }));
@@ -148,7 +148,7 @@ export class KeyspaceMeter {
 
   reports(): KeyspaceReport[] {
     const { keyspaces, objects, failing, givenUp } = this.measure();
-    const recent = new Tables(noTimedRuns);
+    const recent = new Tables(emptyTimedRuns);
     for (const row of this.#slices.flatMap(({ runs }) => runs.rows)) {
       addRuns(recent.row(row.keyspace, row.type, row.method), row);
     }
@@ -196,7 +196,7 @@ export class KeyspaceMeter {
     this.#measuredMs = this.#options.now();
     const last = this.#slices.at(-1);
     if (last !== undefined && fromMs - last.fromMs < SLICE_MS) return last;
-    const slice = { fromMs, runs: new Tables(noTimedRuns), hotKeys: [] };
+    const slice = { fromMs, runs: new Tables(emptyTimedRuns), hotKeys: [] };
     this.#slices = [...this.#slices.filter((old) => fromMs - old.fromMs < WINDOW_MS), slice];
     return slice;
   }
@@ -220,7 +220,7 @@ class Tables<Counts extends object> {
     const id = JSON.stringify([keyspace, type, method]);
     const known = this.#rows.get(id);
     if (known !== undefined) return known;
-    if (this.#rows.size >= OBJECT_ROWS_MAX && type !== OTHER) return this.row(keyspace, OTHER, "");
+    if (this.#rows.size >= OBJECT_ROWS_MAX && type !== OTHER_ROW_NAME) return this.row(keyspace, OTHER_ROW_NAME, "");
     const row = { keyspace, type, method, ...this.#create() };
     this.#rows.set(id, row);
     return row;
@@ -231,7 +231,7 @@ class Tables<Counts extends object> {
   }
 }
 
-function noShards(): LedShards {
+function noShards(): LeaderShardTotals {
   const budgets = { answers: NO_PEAK, inbox: NO_PEAK, outbox: NO_PEAK, failed: NO_PEAK, effects: NO_PEAK };
   return {
     shards: 0,
@@ -253,7 +253,7 @@ function noShards(): LedShards {
   };
 }
 
-function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void {
+function addShard(led: LeaderShardTotals, shardId: ShardId, figures: ObjectShardStats): void {
   const higher = (peak: Peak, value: number): Peak => (value > peak.value ? { value, shardId } : peak);
   led.shards += 1;
   led.rows += figures.rows;
@@ -279,10 +279,10 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   }
 }
 
-function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: TakenRuns): void {
+function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: MethodRunCounts): void {
   for (const [type, methods] of runs) {
     for (const [name, counts] of methods) {
-      const row = tables.row(keyspace, type, shownName(name));
+      const row = tables.row(keyspace, type, taskDisplayName(name));
       addRuns(row, counts);
       row.sumMs += counts.sumMs;
     }

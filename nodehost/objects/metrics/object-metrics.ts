@@ -7,7 +7,7 @@ import type { MetricFamily, MetricLabels, MetricSample } from "../../../shared/e
 import { MS_PER_SECOND } from "../../../shared/env/text-metrics.js";
 import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
 import type { TimedRuns } from "../run/method-counters.js";
-import type { LedShards, Measurement, Row } from "./keyspace-meter.js";
+import type { LeaderShardTotals, Measurement, Row } from "./keyspace-meter.js";
 
 const DATA_GAUGES = [
   ["object_rows", "rows", "Collection rows, including deleted rows that are not freed yet, by keyspace"],
@@ -31,7 +31,7 @@ const DATA_GAUGES = [
 
 /** Returns all object metrics, including those that have no series. */
 export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Measurement): MetricFamily[] {
-  const ofKeyspaces = (read: (led: LedShards) => number): MetricSample[] =>
+  const ofKeyspaces = (read: (led: LeaderShardTotals) => number): MetricSample[] =>
     [...keyspaces].map(([keyspace, led]) => ({ labels: { keyspace }, value: read(led) }));
   return [
     gauge(

@@ -11,12 +11,12 @@ import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { sentAtMs } from "../state/outbox.js";
 import { isPaused } from "../state/shard-state.js";
-import { shownName } from "../state/task.js";
-import type { Courier } from "../tasks/courier.js";
+import { taskDisplayName } from "../state/task.js";
+import type { OutboxSender } from "../tasks/courier.js";
 import type { Scheduler } from "../tasks/scheduler.js";
 import { aheadMs } from "../tasks/shard-clock.js";
 
-export interface ShardFigures {
+export interface ObjectShardStats {
   /** Number of objects, by type. */
   readonly objects: ReadonlyMap<string, number>;
   readonly rows: number;
@@ -50,10 +50,10 @@ export interface ShardFigures {
 
 interface Workers {
   readonly scheduler: Pick<Scheduler, "nextDueMs">;
-  readonly courier: Pick<Courier, "fullness">;
+  readonly courier: Pick<OutboxSender, "fullness">;
   readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
   readonly waiting: Pick<WaitList, "objects" | "bytes">;
-  readonly splitCalls: Pick<ShardFigures, "frozenMs">;
+  readonly splitCalls: Pick<ObjectShardStats, "frozenMs">;
 }
 
 /** A task that has been due for less than this is only queueing, and does not count as overdue. */
@@ -74,7 +74,7 @@ export class ShardGauge {
    * Returns the shard's metrics, or undefined if this replica is not the leader, so that the sum over all hosts counts
    * each shard once.
    */
-  measure(): ShardFigures | undefined {
+  measure(): ObjectShardStats | undefined {
     if (!this.#leads()) {
       this.#overdueSinceMs = undefined;
       return undefined;
@@ -102,7 +102,7 @@ export class ShardGauge {
       runningEffects: this.#workers.effects.running,
       // Nothing runs in a paused restored keyspace, so what had failed before its backup raises no alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
-        return { type, method: shownName(name), count: all.size, stopped };
+        return { type, method: taskDisplayName(name), count: all.size, stopped };
       }),
       givenUp: (isPaused(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
         return { type, method: name };
@@ -115,7 +115,7 @@ export class ShardGauge {
     };
   }
 
-  #budgets(): ShardFigures["budgets"] {
+  #budgets(): ObjectShardStats["budgets"] {
     const { machine, budgets } = this.#replica;
     const { tasks, answers } = machine;
     const { courier, waiting } = this.#workers;

@@ -6,35 +6,42 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
-import { isUnread } from "../../../shared/env/fallback-logger.js";
+import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { isRefusal, type ObjectDefinition, type Refusal, storedForm } from "../../../shared/objects/define.js";
-import type { Followed } from "../../../shared/objects/follow.js";
+import { copyAsStored, isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
+import type { FollowedCollection } from "../../../shared/objects/follow.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
-import { isPromised, WrongArguments } from "../../../shared/objects/schemas.js";
-import { copyValue, EXACT, encodeWith, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
-import { placeOf } from "../../../shared/objects/value-kinds.js";
+import { detectThenable, WrongArguments } from "../../../shared/objects/schemas.js";
+import {
+  copyValue,
+  EXACT,
+  encodeWith,
+  type StateContainer,
+  supportsExactValues,
+  ValueWriter,
+} from "../../../shared/objects/value.js";
+import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCalls } from "../../../shared/scheduling/slow-calls.js";
 import { logFieldsOf } from "../../../shared/text/thrown.js";
-import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../../../shared/types/features.js";
-import { type Declaration, type Indexed, LEFT_OUT } from "../state/data-changes.js";
+import { FEATURE_LEVEL, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
 import {
   contextOf,
-  encoded,
+  encodeCallValue,
   finalChanges,
-  type Running,
+  type MethodRun,
+  takeBytesWithinLimit,
   WRITTEN_BYTES_MAX,
-  warnOfUnversionedWork,
-  within,
+  warnOfUnversionedTasks,
 } from "./context.js";
 import { declarationOf } from "./declarations.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
@@ -44,9 +51,9 @@ import {
   type Invocation,
   type Method,
   type Methods,
+  type MethodTarget,
   methodsOf,
   type RunResult,
-  type Subject,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import { checkKeepsRowVersions, migratedRow, type OlderRow } from "./row-migration.js";
@@ -111,7 +118,10 @@ export class Application {
   /** The run count of each query; -1 once the query was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, Methods>();
-  readonly #declarations = new Map<ObjectDefinition, { readonly level: number; readonly declaration: Declaration }>();
+  readonly #declarations = new Map<
+    ObjectDefinition,
+    { readonly level: number; readonly declaration: IndexDeclaration }
+  >();
 
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
@@ -141,7 +151,7 @@ export class Application {
   authorize(
     definition: ObjectDefinition,
     { caller, key, name }: { readonly caller?: string | undefined; readonly key: string; readonly name: string },
-    context: { readonly state: Tree },
+    context: { readonly state: StateContainer },
   ): boolean | { readonly thrown: unknown } {
     if (definition.authorize === undefined) return true;
     const what = `${definition.name}.authorize`;
@@ -167,8 +177,8 @@ export class Application {
   run(
     method: Method,
     invocation: Invocation,
-    subject: Subject,
-    sendBlockReason?: Running["sendBlockReason"],
+    subject: MethodTarget,
+    sendBlockReason?: MethodRun["sendBlockReason"],
   ): RunResult {
     const { key } = invocation;
     const { what, kind } = method;
@@ -176,8 +186,8 @@ export class Application {
     // A query's answer may use the newest formats: it is not stored, and a new shard answers queries before it has
     // raised its feature level.
     const level = kind === "query" ? FEATURE_LEVEL : subject.machine.level;
-    const result = answered(NO_ANSWER);
-    let running: Running | undefined;
+    const result = unchangedRunResult(NO_ANSWER);
+    let running: MethodRun | undefined;
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, invocation.kind !== undefined);
     try {
@@ -207,7 +217,11 @@ export class Application {
       const value = requireSync(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
-      result.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
+      result.answer = {
+        kind: AnswerKind.Returned,
+        code: "",
+        value: takeBytesWithinLimit(bytesMax, writer.value(value)),
+      };
       draft.close();
       running.hasEnded = true;
       const polluted = restorePrototype(inherited);
@@ -218,7 +232,7 @@ export class Application {
       if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
         checkKeepsRowVersions(rows.stored, method.definition);
       }
-      if (!shardSupports(level, "provenance") && writesState(result)) warnOfUnversionedWork(running);
+      if (!shardSupports(level, "provenance") && writesState(result)) warnOfUnversionedTasks(running);
       if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
         result.indexed = this.#indexedOf(method.definition, next, level);
@@ -228,7 +242,9 @@ export class Application {
       running?.draft.close();
       if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
-      return answered(this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls, level }));
+      return unchangedRunResult(
+        this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls, level }),
+      );
     } finally {
       this.#options.watchdog?.end();
     }
@@ -236,18 +252,18 @@ export class Application {
 
   /**
    * Computes the values of these indexes for a state outside of a command. A value that cannot be computed is returned
-   * as `LEFT_OUT` followed by the reason. With `reports`, the failure is also logged.
+   * as `INDEX_FAILURE_MARKER` followed by the reason. With `reports`, the failure is also logged.
    */
   indexValues(
     definition: ObjectDefinition,
-    { key, state, reports }: { readonly key: string; readonly state: () => Tree; readonly reports: boolean },
+    { key, state, reports }: { readonly key: string; readonly state: () => StateContainer; readonly reports: boolean },
     names: readonly string[],
   ): string[] {
     const type = definition.name;
     const leftOut = (error: unknown, what: string): string => {
       const answer = this.failed(error, what, key, { logs: reports });
       if (reports) this.failures.track(answer, { kind: "index", type, key });
-      return LEFT_OUT + (answer.code || what);
+      return INDEX_FAILURE_MARKER + (answer.code || what);
     };
     this.#options.watchdog?.begin(`${type}.indexes`);
     try {
@@ -268,7 +284,7 @@ export class Application {
   }
 
   /** Converts a row of an older version for `follow`, with its collection's `migrate`. Throws DL_ERR_COMMAND_FAILED. */
-  migratedRow(definition: ObjectDefinition, { key, collection }: Followed, row: OlderRow): Uint8Array {
+  migratedRow(definition: ObjectDefinition, { key, collection }: FollowedCollection, row: OlderRow): Uint8Array {
     const what = `${definition.name}.${collection}.migrate`;
     this.#options.watchdog?.begin(what);
     try {
@@ -280,7 +296,7 @@ export class Application {
     }
   }
 
-  #indexedOf(definition: ObjectDefinition, state: Tree, level: number): Indexed {
+  #indexedOf(definition: ObjectDefinition, state: StateContainer, level: number): ObjectIndexValues {
     let known = this.#declarations.get(definition);
     if (known?.level !== level) {
       known = { level, declaration: declarationOf(definition, level) };
@@ -323,7 +339,7 @@ export class Application {
    * so that the same error is not printed as well.
    */
   get #logsCalls(): boolean {
-    return this.#options.showErrors !== true || !isUnread(this.#env.logger);
+    return this.#options.showErrors !== true || !isDefaultLogger(this.#env.logger);
   }
 
   #threw(error: unknown, what: string, key: string, logs: boolean): Answer {
@@ -346,7 +362,7 @@ export class Application {
 
   #refused(refusal: Refusal, what: string, key: string, level: number): Answer {
     try {
-      const value = encoded(refusal.data, `the data of refusal ${refusal.code}`, level, this.#writer);
+      const value = encodeCallValue(refusal.data, `the data of refusal ${refusal.code}`, level, this.#writer);
       return { kind: AnswerKind.Refused, code: refusal.code, value };
     } catch (cause) {
       return isRefusal(cause) ? this.#refused(cause, what, key, level) : this.failed(cause, what, key);
@@ -370,7 +386,7 @@ export function failure(text: string, kind: number = AnswerKind.Failed): Answer 
 }
 
 /** Returns a `RunResult` that has this answer and changes nothing. */
-export function answered(answer: Answer): RunResult {
+export function unchangedRunResult(answer: Answer): RunResult {
   return {
     answer,
     changes: undefined,
@@ -396,7 +412,7 @@ export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: 
 }
 
 /** The encoded value of a state in one index, or "" if it has none. Throws what the application throws. */
-export function indexValueOf(definition: ObjectDefinition, name: string, state: Tree): string {
+export function indexValueOf(definition: ObjectDefinition, name: string, state: StateContainer): string {
   const what = `the value of index ${definition.name}.${name}`;
   const draft = new Draft(state, false, "an index function");
   const value = requireSync(definition.indexes?.[name]?.(draft.state as never), what);
@@ -404,22 +420,23 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
 
-function collectionsIn(running: Running, rows: RowDraft, warnings: RowWarnings): object {
+function collectionsIn(running: MethodRun, rows: RowDraft, warnings: RowWarnings): object {
   const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
     if (!writes) return;
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
-    if (!shardSupports(subject.machine.level, "collections")) throw new Mistake(levelNeeded(what, "collections"));
+    if (!shardSupports(subject.machine.level, "collections"))
+      throw new Mistake(levelNeededMessage(what, "collections"));
   };
   return collectionsOf(method.definition, { method, warnings, rows, draft, check, level: subject.machine.level });
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
 function inheritedKeys(): readonly string[] {
-  let keys: readonly string[] = NONE;
-  for (const key in EMPTY) keys = pushed(keys, key);
+  let keys: readonly string[] = EMPTY_LIST;
+  for (const key in EMPTY) keys = pushOrCreate(keys, key);
   return keys;
 }
 
@@ -433,13 +450,13 @@ function restorePrototype(before: readonly string[]): string | undefined {
   for (const key in EMPTY) {
     if (before.includes(key)) continue;
     Reflect.deleteProperty(Object.prototype, key);
-    added = `Object.prototype${placeOf([key])}`;
+    added = `Object.prototype${formatPropertyPath([key])}`;
   }
   return added;
 }
 
 function requireSync(value: unknown, what: string): unknown {
-  if (!isPromised(value)) return value;
+  if (!detectThenable(value)) return value;
   throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
 }
 
@@ -447,11 +464,11 @@ function requireSync(value: unknown, what: string): unknown {
  * Returns an error message if a newer version of the type has built the shard's indexes. This can happen only below
  * feature level 4.
  */
-export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
+export function newerIndexesReason({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
   const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;
-  const level = levelNeeded("going back", "indexVersions");
+  const level = levelNeededMessage("going back", "indexVersions");
   return `version ${needed} made the indexes of ${name}, and this host has version ${version}: ${ways} upgrade Drumline (${level})`;
 }
 
@@ -459,7 +476,7 @@ export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefiniti
  * Returns an error message if a shard at this feature level cannot store the state. `stateOf` does not check that,
  * because a query or an index may use an initial or migrated state that is never stored.
  */
-export function levelBlockReason(level: number, state: Tree, type: string): string | undefined {
+export function levelBlockReason(level: number, state: StateContainer, type: string): string | undefined {
   try {
     if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT, level);
     return undefined;
@@ -472,16 +489,16 @@ export function levelBlockReason(level: number, state: Tree, type: string): stri
  * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
  * migrated state if another version wrote it.
  */
-export function stateOf(stored: Stored | undefined, definition: ObjectDefinition, level: number): Tree {
+export function stateOf(stored: StoredObject | undefined, definition: ObjectDefinition, level: number): StateContainer {
   const { name, version, initial, migrate } = definition;
-  const exact = isExactAt(level);
+  const exact = supportsExactValues(level);
   // `defineObject` has warned if the initial state would fail the strict check.
-  if (stored === undefined) return storedForm(initial(), `${name}: the initial state`, { exact, strict: false });
+  if (stored === undefined) return copyAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);
   const migrated = requireSync(
     Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
     `${name}.migrate`,
   );
-  return storedForm(migrated, `${name}: the migrated state`, { exact, strict: true });
+  return copyAsStored(migrated, `${name}: the migrated state`, { exact, strict: true });
 }

@@ -8,15 +8,15 @@
  */
 
 import type { Message } from "../../../shared/objects/message.js";
-import type { ClosedTarget } from "../../../shared/objects/operations.js";
-import { bytesOf, isMessage, objectOf, type Task } from "../state/task-store.js";
+import type { BackpressureTarget } from "../../../shared/objects/operations.js";
+import { isMessage, objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
 
 /**
  * The kinds of work that send messages, in the order in which backpressure stops them. A parked task (a message that
  * has failed before) may always send to a closed object. Otherwise two failed objects that send to each other would
  * never drain. A reply may always be sent too, because its receiver is waiting for it.
  */
-export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
+export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
 /**
  * At most `CLOSED_OBJECTS_MAX` single objects are closed to new messages: those with the largest backlogs, provided
@@ -29,21 +29,25 @@ const OBJECT_SHARE = 1 / 128;
  */
 const TYPE_SHARE = 1 / 4;
 
-export function senderOf(task: Task, sentBytes: number): number {
-  if (isMessage(task) && task.failures > 0) return Sender.ParkedTask;
-  return !isMessage(task) || sentBytes > bytesOf(task) ? Sender.GrowingTask : Sender.Task;
+export function senderKindOf(task: Task, sentBytes: number): number {
+  if (isMessage(task) && task.failures > 0) return SenderKind.ParkedTask;
+  return !isMessage(task) || sentBytes > taskSizeBytes(task) ? SenderKind.GrowingTask : SenderKind.Task;
 }
 
 /**
  * Picks the objects and types that have most of these messages, to be closed to new ones. `stops` is the highest kind
- * of `Sender` that they refuse.
+ * of `SenderKind` that they refuse.
  */
-export function closeLargest(messages: Iterable<Message>, stops: number, budget: number): ClosedTarget[] {
+export function pickOverloadedTargets(
+  messages: Iterable<Message>,
+  stops: number,
+  budget: number,
+): BackpressureTarget[] {
   const objects = new Map<string, { readonly message: Message; bytes: number }>();
   for (const message of messages) {
-    const object = objects.get(objectOf(message));
-    if (object === undefined) objects.set(objectOf(message), { message, bytes: bytesOf(message) });
-    else object.bytes += bytesOf(message);
+    const object = objects.get(objectIdOf(message));
+    if (object === undefined) objects.set(objectIdOf(message), { message, bytes: taskSizeBytes(message) });
+    else object.bytes += taskSizeBytes(message);
   }
   const large = [...objects.values()].filter(({ bytes }) => bytes >= OBJECT_SHARE * budget);
   const closed = new Set(large.sort((a, b) => b.bytes - a.bytes).slice(0, CLOSED_OBJECTS_MAX));
@@ -57,16 +61,18 @@ export function closeLargest(messages: Iterable<Message>, stops: number, budget:
   ];
 }
 
-/** Returns the reason why the target object accepts no messages from this kind of `Sender`, or undefined if it does. */
-export function closedReason(
-  closed: readonly ClosedTarget[],
+/**
+ * Returns the reason why the target object accepts no messages from this kind of `SenderKind`, or undefined if it does.
+ */
+export function overloadedTargetReason(
+  closed: readonly BackpressureTarget[],
   { type, key }: Pick<Message, "type" | "key">,
   sender: number,
 ): string | undefined {
   const found = closed.find((one) => one.type === type && (one.key ?? key) === key && sender <= one.stops);
   if (found === undefined) return undefined;
   const target = found.key === undefined ? `objects of type ${type}` : `${type} ${JSON.stringify(key)}`;
-  return `too many messages for ${target} ${found.stops === Sender.Task ? "have failed" : "wait to run"}`;
+  return `too many messages for ${target} ${found.stops === SenderKind.Task ? "have failed" : "wait to run"}`;
 }
 
 /** Returns the reason why a task must wait, or undefined once it can run. */
@@ -91,13 +97,13 @@ export class WaitList {
   }
 
   add(task: Task, backpressure: Backpressure): void {
-    if (!this.#objects.has(objectOf(task))) this.#objects.set(objectOf(task), { tasks: [], backpressure });
+    if (!this.#objects.has(objectIdOf(task))) this.#objects.set(objectIdOf(task), { tasks: [], backpressure });
     this.joins(task);
   }
 
   /** Adds the task and returns true if its object already has waiting tasks. */
   joins(task: Task): boolean {
-    const object = this.isEmpty ? undefined : this.#objects.get(objectOf(task));
+    const object = this.isEmpty ? undefined : this.#objects.get(objectIdOf(task));
     if (object === undefined) return false;
     object.tasks.push(task);
     this.#bytes += waitingBytes(task);
@@ -121,5 +127,5 @@ export class WaitList {
 }
 
 function waitingBytes(task: Task): number {
-  return !isMessage(task) || task.failures > 0 ? 0 : bytesOf(task);
+  return !isMessage(task) || task.failures > 0 ? 0 : taskSizeBytes(task);
 }

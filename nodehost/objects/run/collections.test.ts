@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ImportTarget, importRecords } from "../../../shared/client/objects/transfer.js";
-import type { ObjectRecord, Operate } from "../../../shared/objects/operations.js";
+import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { type Collection, collection, defineObject, encodeValue } from "../../objects.js";
@@ -170,7 +170,7 @@ test("below feature level 3 rows cannot be written, and the snapshot keeps its f
 });
 
 function targetOf(shards: ObjectShards): ImportTarget {
-  const operate: Operate = (shardId, name, argument) => shards.operate(shardId, name, argument);
+  const operate: CallShardOperation = (shardId, name, argument) => shards.operate(shardId, name, argument);
   const write: ImportTarget["write"] = (shardId, records) => operate(shardId, "import", { records, replace: false });
   return { shardOf: async () => 1, write, operate };
 }

@@ -5,16 +5,22 @@
  * Invariant: a method that throws has changed nothing, so a command may catch the error and continue.
  */
 import { LIMITS } from "../../../shared/limits.js";
-import { type Collection, countOf, flagOf, optionsOf, type Row } from "../../../shared/objects/collection.js";
+import {
+  type Collection,
+  checkBooleanOption,
+  checkOptionsObject,
+  checkWholeNumber,
+  type Row,
+} from "../../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   decodeRowKey,
+  describeWithoutContent,
   encodeRowKey,
+  intersectRanges,
   justAfter,
   type KeyRange,
-  narrowed,
-  shown,
-  startingWith,
+  rangeWithPrefix,
 } from "../../../shared/objects/order.js";
 import { decodeValue, type Encoding, ValueWriter } from "../../../shared/objects/value.js";
 import { Mistake } from "../state/draft-part.js";
@@ -70,8 +76,8 @@ class OpenCollection implements Collection {
   list(options: unknown = {}): Row[] {
     const what = this.#begin("list", false);
     const { rows } = this.#owner;
-    const { limit, ...conditions } = optionsOf(options, what, LIST_OPTIONS);
-    const count = countOf(limit, `limit of ${what}`, LIMITS.objectListRowsMax);
+    const { limit, ...conditions } = checkOptionsObject(options, what, LIST_OPTIONS);
+    const count = checkWholeNumber(limit, `limit of ${what}`, LIMITS.objectListRowsMax);
     const keys = rows.keys(this.#name, rangeOf(conditions, what), count);
     this.#owner.warnings.list(this.#used(), conditions, keys, this.list);
     let bytes = 0;
@@ -135,7 +141,7 @@ class OpenCollection implements Collection {
   #put(key: string, row: string): boolean {
     const { rows } = this.#owner;
     if (rows.bytes <= LIMITS.objectOutcomeBytesMax) return rows.set(this.#name, key, row);
-    throw new Mistake(outcomeTooLarge(`the command that changes ${this.#name}`));
+    throw new Mistake(outcomeTooLargeMessage(`the command that changes ${this.#name}`));
   }
 
   #encoded(value: unknown, what: string): string {
@@ -143,7 +149,7 @@ class OpenCollection implements Collection {
   }
 }
 
-export function outcomeTooLarge(what: string): string {
+export function outcomeTooLargeMessage(what: string): string {
   return `${what} writes more than ${LIMITS.objectOutcomeBytesMax} bytes: write the rest in a later command`;
 }
 
@@ -159,9 +165,10 @@ function rangeOf({ after, before, prefix, reverse }: Readonly<Record<string, unk
   const range = {
     from: after === undefined ? undefined : justAfter(encodeRowKey(after, `after of ${what}`)),
     to: before === undefined ? undefined : encodeRowKey(before, `before of ${what}`),
-    reverse: flagOf(reverse, `reverse of ${what}`),
+    reverse: checkBooleanOption(reverse, `reverse of ${what}`),
   };
   if (prefix === undefined) return range;
-  if (typeof prefix !== "string") throw new Mistake(`prefix of ${what} is ${shown(prefix)}, expected a string`);
-  return narrowed(range, startingWith(encodeRowKey(prefix, `prefix of ${what}`)));
+  if (typeof prefix !== "string")
+    throw new Mistake(`prefix of ${what} is ${describeWithoutContent(prefix)}, expected a string`);
+  return intersectRanges(range, rangeWithPrefix(encodeRowKey(prefix, `prefix of ${what}`)));
 }

@@ -2,74 +2,81 @@
  * Collects consecutive commands and tasks of one object into one outcome. Each runs on the state that the one before it
  * left.
  */
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import { EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { DataChanges, Indexed } from "../state/data-changes.js";
+import type { DataChanges, ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
 import type { Provenance } from "../state/provenance.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 import {
   type Completion,
   CompletionKind,
   DROPPED,
   type Effect,
   type Envelope,
-  effectOf,
+  effectNameOfTask,
   plainMessage,
   replyTo,
   TaskKind,
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { AWAITS_VERSION_MS, bytesOf, effectNameOf, methodOf, type Task, type TaskResult } from "../state/task-store.js";
+import {
+  AWAITS_VERSION_MS,
+  qualifiedEffectName,
+  qualifiedMethodName,
+  type Task,
+  type TaskResult,
+  taskSizeBytes,
+} from "../state/task-store.js";
 import {
   type Application,
-  answered,
   failure,
   levelBlockReason,
   NO_ANSWER,
+  newerIndexesReason,
   stateOf,
-  tooOld,
+  unchangedRunResult,
   writesState,
 } from "./application.js";
-import { type Backpressure, Sender, senderOf } from "./backpressure.js";
-import { outcomeTooLarge } from "./collections.js";
+import { type Backpressure, SenderKind, senderKindOf } from "./backpressure.js";
+import { outcomeTooLargeMessage } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
 import { onlyDeletes } from "./deletions.js";
-import { newerReason, stops, workOf } from "./gate.js";
+import { activityOfTask, conditionBlocks, newerTaskReason } from "./gate.js";
 import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
-import type { RunResult, Subject } from "./method.js";
+import type { MethodTarget, RunResult } from "./method.js";
 import { taskPauseMs } from "./retry-delays.js";
 import { RowDraft } from "./row-draft.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
 const CALL_BYTES = 100;
-const NO_STATE: Tree = [];
+const NO_STATE: StateContainer = [];
 
-export class CommandBatch implements Subject {
+export class CommandBatch implements MethodTarget {
   readonly machine: ShardMachine;
   readonly now: number;
-  readonly stored: Stored | undefined;
+  readonly stored: StoredObject | undefined;
   readonly #type: string;
   readonly #key: string;
   readonly #budgets: Budgets;
-  #calls: readonly CallResult[] = NONE;
-  #tasks: readonly TaskResult[] = NONE;
-  #sent: readonly Envelope[] = NONE;
+  #calls: readonly CallResult[] = EMPTY_LIST;
+  #tasks: readonly TaskResult[] = EMPTY_LIST;
+  #sent: readonly Envelope[] = EMPTY_LIST;
   #taskChanges: TaskChange[] | undefined;
   #startedBytes = 0;
-  #changes: readonly Uint8Array[] = NONE;
+  #changes: readonly Uint8Array[] = EMPTY_LIST;
   #stateChange: number = StateChange.None;
   #alarmMs: number | null | undefined;
   #alarmProvenance: Provenance | undefined;
   #version = 0;
   /** The state on which the last command ran. */
-  #state: Tree = NO_STATE;
+  #state: StateContainer = NO_STATE;
   #hasState = false;
   /**
    * The last command's changes, not yet applied to `#state`. They are applied lazily, because most objects get only one
@@ -77,7 +84,7 @@ export class CommandBatch implements Subject {
    */
   #unapplied: Uint8Array | undefined;
   #rows: RowDraft | undefined;
-  #indexed: Indexed | undefined;
+  #indexed: ObjectIndexValues | undefined;
   /** True if a command of this batch has removed the object, so that its stored rows are gone. */
   #wasRemoved = false;
   #size: number;
@@ -85,7 +92,7 @@ export class CommandBatch implements Subject {
 
   constructor(
     machine: ShardMachine,
-    { type, key }: Pick<Stored, "type" | "key">,
+    { type, key }: Pick<StoredObject, "type" | "key">,
     now: number,
     budgets = FIXED_BUDGETS,
   ) {
@@ -143,11 +150,16 @@ export class CommandBatch implements Subject {
   startBlockReason(effect: Effect, bytes: number, isTask: boolean): string | undefined {
     const { effectBudget } = this.machine.tasks;
     const room = { bytesMax: this.#budgets.bytesMax("effects"), proposedBytes: this.#budgets.proposedBytes, isTask };
-    const reason = effectBudget.blockReason(this.incarnation, effectNameOf(effect), this.#startedBytes + bytes, room);
+    const reason = effectBudget.blockReason(
+      this.incarnation,
+      qualifiedEffectName(effect),
+      this.#startedBytes + bytes,
+      room,
+    );
     return reason && reason + heapHint(this.#budgets, "effects");
   }
 
-  state(definition: ObjectDefinition): Tree {
+  state(definition: ObjectDefinition): StateContainer {
     if (!this.#hasState) {
       const { level } = this.machine;
       this.#state = stateOf(this.#stateChange === StateChange.Removed ? undefined : this.stored, definition, level);
@@ -191,7 +203,7 @@ export class CommandBatch implements Subject {
       if (taskChanges !== undefined) this.#taskChanges = this.#taskChanges?.concat(taskChanges) ?? taskChanges;
       this.#startedBytes += result.startedBytes;
     }
-    if (sent !== undefined) for (const message of sent) this.#sent = pushed(this.#sent, message);
+    if (sent !== undefined) for (const message of sent) this.#sent = pushOrCreate(this.#sent, message);
     // The object may be created again in this outcome, and must not get the replies of the removed one.
     if (removed)
       this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.provenance) : one));
@@ -201,12 +213,12 @@ export class CommandBatch implements Subject {
 
   addCall(call: CallResult): void {
     const { answer } = call;
-    this.#calls = pushed(this.#calls, call);
+    this.#calls = pushOrCreate(this.#calls, call);
     this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
   }
 
   addTask(task: TaskResult): void {
-    this.#tasks = pushed(this.#tasks, task);
+    this.#tasks = pushOrCreate(this.#tasks, task);
     this.#bytes += CALL_BYTES + task.error.length;
   }
 
@@ -227,7 +239,7 @@ export class CommandBatch implements Subject {
       taskChanges: this.#taskChanges,
       stateChange,
       size: whole?.length ?? this.#size,
-      bytes: stateChange === StateChange.Changed ? this.#changes : whole === undefined ? NONE : [whole],
+      bytes: stateChange === StateChange.Changed ? this.#changes : whole === undefined ? EMPTY_LIST : [whole],
     };
   }
 
@@ -239,7 +251,7 @@ export class CommandBatch implements Subject {
     return { isReset, collections, indexed: this.#indexed };
   }
 
-  #current(): Tree {
+  #current(): StateContainer {
     if (this.#unapplied !== undefined) this.#state = applyChanges(this.#state, this.#unapplied);
     this.#unapplied = undefined;
     return this.#state;
@@ -259,12 +271,12 @@ export class CommandBatch implements Subject {
       if (reason !== undefined) return failure(reason);
       size = encodeWith(next, "state", EXACT).length;
     }
-    const tooLarge = stateTooLarge(this.#type, size);
+    const tooLarge = stateTooLargeReason(this.#type, size);
     if (tooLarge !== undefined) return failure(tooLarge);
     const isWhole = isNew || this.#stateChange === StateChange.Whole;
     if (rowBytes > 0) {
       const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
-      if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLarge(`a command of ${this.#type}`));
+      if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLargeMessage(`a command of ${this.#type}`));
       this.#rows?.commit();
     }
     // Only the index values of the last command are written, so they replace the earlier ones in the size.
@@ -273,27 +285,27 @@ export class CommandBatch implements Subject {
     this.#stateChange = isWhole ? StateChange.Whole : StateChange.Changed;
     this.#size = size;
     this.#unapplied = changes;
-    if (changes !== undefined) this.#changes = pushed(this.#changes, changes);
+    if (changes !== undefined) this.#changes = pushOrCreate(this.#changes, changes);
     this.#bytes += changes?.length ?? 0;
     return undefined;
   }
 }
 
 /** Returns an error text if a state of this size cannot be stored. */
-export function stateTooLarge(type: string, bytes: number): string | undefined {
+export function stateTooLargeReason(type: string, bytes: number): string | undefined {
   if (bytes <= LIMITS.objectStateBytesMax) return undefined;
   return `${type}: the state would have ${bytes} bytes, at most ${LIMITS.objectStateBytesMax}`;
 }
 
 /** Returns an upper bound for the size of these index values in a log entry. */
-function indexedBytes(indexed: Indexed | undefined): number {
+function indexedBytes(indexed: ObjectIndexValues | undefined): number {
   return indexed === undefined
     ? 0
     : [...indexed.names, ...indexed.values].reduce((sum, text) => sum + 3 * text.length + 3, 0);
 }
 
 /** The parts of a replica that a task needs. */
-export interface TaskParts {
+export interface TaskRunDeps {
   readonly application: Application;
   readonly courier: { blockReason(message: Envelope, sender: number): string | undefined };
   readonly crashGuard: Pick<CrashGuard, "blockReason" | "begin">;
@@ -308,22 +320,24 @@ export function hasFailed({ kind }: Answer): boolean {
 export function runTask(
   task: Task,
   batch: CommandBatch,
-  parts: TaskParts,
+  parts: TaskRunDeps,
   untilRoom?: Backpressure,
 ): Answer | Backpressure {
   const { application, courier } = parts;
-  const newer = newerReason(batch.machine, task, batch.stored);
-  const result = newer === undefined ? runMethod(task, batch, parts) : answered(failure(newer));
-  const ofTask = senderOf(task, result.sentBytes);
+  const newer = newerTaskReason(batch.machine, task, batch.stored);
+  const result = newer === undefined ? runMethod(task, batch, parts) : unchangedRunResult(failure(newer));
+  const ofTask = senderKindOf(task, result.sentBytes);
   const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
   if (reply !== undefined) {
     result.sent = [...(result.sent ?? []), reply];
-    result.sentBytes += bytesOf(reply);
+    result.sentBytes += taskSizeBytes(reply);
   }
-  const blockReason = (message: Envelope) => courier.blockReason(message, message === reply ? Sender.Reply : ofTask);
+  const blockReason = (message: Envelope) =>
+    courier.blockReason(message, message === reply ? SenderKind.Reply : ofTask);
   const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
   if (blocked !== undefined) return () => blockReason(blocked);
-  if (untilRoom !== undefined && stops("full", workOf(task)) && !batch.onlyDeletes(result)) return untilRoom;
+  if (untilRoom !== undefined && conditionBlocks("full", activityOfTask(task)) && !batch.onlyDeletes(result))
+    return untilRoom;
   const answer = batch.keep(result);
   const { id, key, failures } = task;
   const { machine, now } = batch;
@@ -336,17 +350,19 @@ export function runTask(
   return answer;
 }
 
-function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }: TaskParts): RunResult {
+function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }: TaskRunDeps): RunResult {
   const { kind } = task;
-  if (kind === TaskKind.Expiry) return { ...answered(NO_ANSWER), removed: true };
+  if (kind === TaskKind.Expiry) return { ...unchangedRunResult(NO_ANSWER), removed: true };
   const definition = batch.machine.definitions.get(task.type);
   const methods = definition && application.methods(definition);
   const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
   if (method === undefined) {
-    return answered(isUnwantedResult(task, definition) ? NO_ANSWER : failure(`the module has no ${methodOf(task)}`));
+    return unchangedRunResult(
+      isUnwantedResult(task, definition) ? NO_ANSWER : failure(`the module has no ${qualifiedMethodName(task)}`),
+    );
   }
-  const reason = crashGuard.blockReason(task) ?? tooOld(batch.machine, method.definition);
-  if (reason !== undefined) return answered(failure(reason));
+  const reason = crashGuard.blockReason(task) ?? newerIndexesReason(batch.machine, method.definition);
+  if (reason !== undefined) return unchangedRunResult(failure(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);
 }
@@ -357,7 +373,7 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
  */
 export function isUnwantedResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;
-  return isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task));
+  return isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectNameOfTask(task));
 }
 
 function isDropped({ kind, code }: Completion): boolean {

@@ -7,21 +7,21 @@ import type { Random } from "../../../shared/env/env.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, isObjectDefinition, type ObjectDefinition, TIME_MAX_MS } from "../../../shared/objects/define.js";
-import { shown } from "../../../shared/objects/order.js";
+import { describeWithoutContent } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
 import { PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
-import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
 import type { Provenance } from "../state/provenance.js";
 import { type Envelope, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { bytesOf } from "../state/task-store.js";
+import { taskSizeBytes } from "../state/task-store.js";
 import { textOf } from "./failures.js";
-import { fromOf, type Invocation, type Method, type RunResult, type Subject } from "./method.js";
+import { type Invocation, type Method, type MethodTarget, type RunResult, storedVersionOfTask } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import type { Warnings } from "./warnings.js";
-import { WorkIds } from "./work-ids.js";
+import { TaskIdGenerator } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -36,10 +36,10 @@ const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
 export const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
 /** The state of one run of a method. */
-export interface Running {
+export interface MethodRun {
   readonly method: Method;
   readonly invocation: Invocation;
-  readonly subject: Subject;
+  readonly subject: MethodTarget;
   readonly draft: Draft;
   /** Undefined if the type has no collections. */
   readonly rows: RowDraft | undefined;
@@ -48,21 +48,21 @@ export interface Running {
   readonly warnings: Pick<Warnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The id generator for new tasks. Created when the command first needs an id. */
-  ids: WorkIds | undefined;
+  ids: TaskIdGenerator | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
   hasEnded: boolean;
 }
 
 /** Builds the context, which is the method's first argument. A query's context has no functions such as `send`. */
-export function contextOf(running: Running, collections: object): { state: unknown } {
+export function contextOf(running: MethodRun, collections: object): { state: unknown } {
   const { method, invocation, subject, draft } = running;
   if (method.kind !== "query") return commandContext(running, collections);
   const context = { state: draft.state, collections, key: invocation.key, now: subject.now, caller: invocation.caller };
   return context;
 }
 
-function commandContext(running: Running, collections: object): { state: unknown } {
+function commandContext(running: MethodRun, collections: object): { state: unknown } {
   const { invocation, subject, draft } = running;
   const { definition } = running.method;
   const context = {
@@ -74,7 +74,7 @@ function commandContext(running: Running, collections: object): { state: unknown
     from:
       invocation.kind === undefined
         ? (invocation.from ?? definition.version)
-        : fromOf(invocation, subject.stored, definition.version),
+        : storedVersionOfTask(invocation, subject.stored, definition.version),
     remove: () => remove(running),
     wakeAt: (timeMs: unknown) => wakeAt(running, timeMs),
     send: (...given: unknown[]) => send(running, messageOf(running, "send", given)),
@@ -88,9 +88,9 @@ function commandContext(running: Running, collections: object): { state: unknown
   return invocation.kind === TaskKind.Result ? Object.assign(context, { id: invocation.label }) : context;
 }
 
-function idsOf(running: Running): WorkIds {
+function idsOf(running: MethodRun): TaskIdGenerator {
   const { invocation, random } = running;
-  running.ids ??= new WorkIds(invocation.kind === undefined ? undefined : invocation, random);
+  running.ids ??= new TaskIdGenerator(invocation.kind === undefined ? undefined : invocation, random);
   return running.ids;
 }
 
@@ -98,7 +98,7 @@ function idsOf(running: Running): WorkIds {
  * Returns the provenance (type version and id seed) of a new task for an object of this type. Without `name`, the task
  * gets no seed.
  */
-function provenanceOf(running: Running, type: string, ...name: readonly string[]): Provenance | undefined {
+function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
   if (!shardSupports(level, "provenance")) return undefined;
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
@@ -108,14 +108,18 @@ function provenanceOf(running: Running, type: string, ...name: readonly string[]
  * Warns if this command raises the version of an object that may have pending tasks. Below feature level 4 tasks store
  * no version and are assumed to have their object's, so the old tasks would then pass for new ones.
  */
-export function warnOfUnversionedWork({ method: { type, definition }, subject: { stored }, warnings }: Running): void {
+export function warnOfUnversionedTasks({
+  method: { type, definition },
+  subject: { stored },
+  warnings,
+}: MethodRun): void {
   if (!stored?.refs?.incarnation || stored.version === definition.version) return;
   const problem = `objects of ${type} get version ${definition.version} before feature level 4`;
   const effect = `so timers, effects and replies that version ${stored.version} has stored get from = ${definition.version}`;
   warnings.once(type, "from", `${problem}, ${effect}: finish the upgrade of Drumline before you raise a version`);
 }
 
-function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
+function changesOf({ method, subject, draft }: MethodRun, writer: ValueWriter): Uint8Array | undefined {
   return draft.changes(writer, method.ofState, subject.machine.level);
 }
 
@@ -123,7 +127,7 @@ function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Ui
  * Returns the encoded state changes of a command that has ended. `state` is `context.state` at that moment. Throws if
  * the command has made a change that would be lost.
  */
-export function finalChanges(state: unknown, running: Running, writer: ValueWriter): Uint8Array | undefined {
+export function finalChanges(state: unknown, running: MethodRun, writer: ValueWriter): Uint8Array | undefined {
   const { method, draft, result, atRemoval } = running;
   if (state !== draft.state) {
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
@@ -134,7 +138,7 @@ export function finalChanges(state: unknown, running: Running, writer: ValueWrit
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
 }
 
-function remove(running: Running): void {
+function remove(running: MethodRun): void {
   const { method, draft, result } = running;
   draft.checkOpen();
   if (result.startedBytes > 0) {
@@ -147,10 +151,10 @@ function remove(running: Running): void {
   draft.remove();
 }
 
-function wakeAt(running: Running, timeMs: unknown): void {
+function wakeAt(running: MethodRun, timeMs: unknown): void {
   const { method, draft, result } = running;
   draft.checkOpen();
-  const alarmMs = alarmOf(timeMs, method.definition);
+  const alarmMs = checkAlarmTime(timeMs, method.definition);
   if (result.removed && alarmMs !== null) {
     throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
   }
@@ -160,7 +164,7 @@ function wakeAt(running: Running, timeMs: unknown): void {
 }
 
 /** Warns if a time looks like a delay instead of a timestamp. The time 0 is accepted, and means "immediately". */
-function warnOfDelay({ method, subject, warnings }: Running, what: string, timeMs: number): void {
+function warnOfDelay({ method, subject, warnings }: MethodRun, what: string, timeMs: number): void {
   if (timeMs === 0 || timeMs >= DELAY.belowMs || subject.now < DELAY.fromNowMs) return;
   const problem = `${method.what} gives ${what} the time ${timeMs}, which is decades ago and so is due at once`;
   warnings.once(
@@ -171,28 +175,28 @@ function warnOfDelay({ method, subject, warnings }: Running, what: string, timeM
 }
 
 /** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
-export function alarmOf(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
+export function checkAlarmTime(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
   if (timeMs === undefined) return null;
   if (alarm === undefined) throw invalid(`wakeAt needs a function alarm in the definition of ${name}`);
-  return timeOf(timeMs, "wakeAt", ", or undefined");
+  return checkTimestamp(timeMs, "wakeAt", ", or undefined");
 }
 
 /** Checks a time, and rounds it up. Throws DL_ERR_INVALID_ARGUMENT. */
-export function timeOf(timeMs: unknown, what: string, otherwise = ""): number {
+export function checkTimestamp(timeMs: unknown, what: string, otherwise = ""): number {
   if (typeof timeMs === "number" && timeMs <= TIME_MAX_MS) return Math.max(0, Math.ceil(timeMs));
   throw invalid(`the time of ${what} is ${textOf(timeMs)}, expected a number of milliseconds since 1970${otherwise}`);
 }
 
-function send(running: Running, message: Envelope): void {
+function send(running: MethodRun, message: Envelope): void {
   const reason = running.sendBlockReason?.(message);
   if (reason !== undefined)
     throw new Mistake(`${message.kind === TaskKind.Ask ? "ask" : "send"}: ${reason}; see drumline object status`);
-  charge(running, bytesOf(message));
+  charge(running, taskSizeBytes(message));
   running.result.sent ??= [];
   running.result.sent.push(message);
 }
 
-function ask(running: Running, reply: unknown, given: readonly unknown[]): void {
+function ask(running: MethodRun, reply: unknown, given: readonly unknown[]): void {
   const { method, invocation, result } = running;
   checkAwaits(running, "ask");
   const label = commandOf(method.definition, reply, "ask, for the reply");
@@ -207,7 +211,7 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
   result.isAwaited = true;
 }
 
-function start(running: Running, given: unknown, args: readonly unknown[]): void {
+function start(running: MethodRun, given: unknown, args: readonly unknown[]): void {
   const { method, invocation, subject, result } = running;
   const { type, definition } = method;
   checkAwaits(running, "start");
@@ -217,7 +221,7 @@ function start(running: Running, given: unknown, args: readonly unknown[]): void
   const provenance = provenanceOf(running, type);
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
-  const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`, subject.machine.level);
+  const bytes = encodeCallValue(checked, `the arguments of effect ${type}.${effect}`, subject.machine.level);
   const [{ key }, name] = [invocation, `${effect}.run`];
   const task = {
     kind: TaskKind.Effect,
@@ -231,20 +235,20 @@ function start(running: Running, given: unknown, args: readonly unknown[]): void
     attempts: 0,
     runner: 0,
   };
-  const startedBytes = result.startedBytes + bytesOf(task);
+  const startedBytes = result.startedBytes + taskSizeBytes(task);
   const reason = subject.startBlockReason?.(task, startedBytes, invocation.kind !== undefined);
   if (reason !== undefined) throw new Mistake(`start: ${reason}; see drumline object status`);
   addTaskChange(running, task, subject.now);
   result.startedBytes = startedBytes;
 }
 
-function cancelOf(running: Running): (effect: unknown) => void {
+function cancelOf(running: MethodRun): (effect: unknown) => void {
   return (effect) => {
     const { method, subject, draft } = running;
     draft.checkOpen();
     const name = `${ownEffect(method.definition, effect, "cancel")}.run`;
     if (!shardSupports(subject.machine.level, "cancelEffects"))
-      throw new Mistake(levelNeeded("cancel", "cancelEffects"));
+      throw new Mistake(levelNeededMessage("cancel", "cancelEffects"));
     addTaskChange(running, { kind: TaskKind.Effect, label: "", name, args: NOTHING }, null);
   };
 }
@@ -261,44 +265,44 @@ function ownEffect({ name: type, effects = {} }: ObjectDefinition, name: unknown
   throw new Mistake(`${what}: "${type}" has no effect "${textOf(name)}", ${expected}`);
 }
 
-function schedule(running: Running, [timer, timeMs, command, ...args]: readonly unknown[]): void {
+function schedule(running: MethodRun, [timer, timeMs, command, ...args]: readonly unknown[]): void {
   const { definition } = running.method;
   checkAwaits(running, "schedule");
   const label = timerName(timer);
-  const dueMs = timeOf(timeMs, "schedule");
+  const dueMs = checkTimestamp(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
   checkSchemas(definition, name, args, "schedule of");
-  const bytes = encoded(args, `the arguments of ${definition.name}.${name}`, running.subject.machine.level);
+  const bytes = encodeCallValue(args, `the arguments of ${definition.name}.${name}`, running.subject.machine.level);
   warnOfDelay(running, "schedule", dueMs);
   const provenance = provenanceOf(running, definition.name, "schedule", label);
   addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes, provenance }, dueMs);
 }
 
-function expireAt(running: Running, timeMs: unknown): void {
+function expireAt(running: MethodRun, timeMs: unknown): void {
   if (timeMs === undefined) {
     cancel(running, "expireAt", EXPIRY_LABEL);
     return;
   }
   checkAwaits(running, "expireAt");
-  const dueMs = timeOf(timeMs, "expireAt", ", or undefined");
+  const dueMs = checkTimestamp(timeMs, "expireAt", ", or undefined");
   warnOfDelay(running, "expireAt", dueMs);
   addTaskChange(running, { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY, args: NOTHING }, dueMs);
 }
 
 /** Cancels a timer or the expiry. Does nothing below feature level 3, where there are no timers. */
-function cancel(running: Running, what: string, label: string): void {
+function cancel(running: MethodRun, what: string, label: string): void {
   running.draft.checkOpen();
   if (!shardSupports(running.subject.machine.level, "timersAndEffects")) return;
   addTaskChange(running, { kind: TaskKind.Timer, label, name: what, args: NOTHING }, null);
 }
 
 function addTaskChange(
-  running: Running,
+  running: MethodRun,
   { kind, label, name, args, provenance }: Omit<TaskChange, "dueMs">,
   timeMs: number | null,
 ): void {
   const { invocation, subject, result } = running;
-  charge(running, bytesOf({ key: invocation.key, args, label }));
+  charge(running, taskSizeBytes({ key: invocation.key, args, label }));
   // Treat a time in the past as now. Otherwise an object that keeps setting such timers would starve all others.
   const dueMs =
     timeMs === null || (kind === TaskKind.Timer && isBeforeExpiry(running, timeMs))
@@ -313,12 +317,12 @@ function addTaskChange(
  * True if an overdue timer of an expired object sets a next timer for a time before the expiry. That timer keeps its
  * time in the past, because without the delay it would have run before the expiry.
  */
-function isBeforeExpiry({ invocation, subject }: Running, timeMs: number): boolean {
+function isBeforeExpiry({ invocation, subject }: MethodRun, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;
   return isTimer && invocation.dueMs < timeMs && timeMs < subject.now && timeMs < (subject.expiredMs ?? 0);
 }
 
-function charge({ method, result }: Running, bytes: number): void {
+function charge({ method, result }: MethodRun, bytes: number): void {
   if (result.sentBytes + bytes > LIMITS.objectSentBytesMax) {
     const what = `more than ${LIMITS.objectSentBytesMax} bytes of messages, timers and effects`;
     throw new Mistake(`${method.what} sends ${what}: send the rest later`);
@@ -327,22 +331,24 @@ function charge({ method, result }: Running, bytes: number): void {
 }
 
 /** Throws unless the object can receive a timer, reply or effect result later. */
-function checkAwaits({ method, subject, draft, result }: Running, what: string): void {
+function checkAwaits({ method, subject, draft, result }: MethodRun, what: string): void {
   draft.checkOpen();
   if (result.removed)
     throw new Mistake(`${method.what} calls ${what} after remove(), but nothing reaches a removed object`);
   if (shardSupports(subject.machine.level, "timersAndEffects")) return;
-  throw new Mistake(levelNeeded(what, "timersAndEffects"));
+  throw new Mistake(levelNeededMessage(what, "timersAndEffects"));
 }
 
 /** Validates and returns the name of a timer. Throws DL_ERR_INVALID_ARGUMENT. */
 export function timerName(name: unknown): string {
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name === "string" && name !== "" && name.length <= charsMax && name.isWellFormed()) return name;
-  throw invalid(`the name of a timer is ${shown(name)}, expected a string of 1 to ${charsMax} characters`);
+  throw invalid(
+    `the name of a timer is ${describeWithoutContent(name)}, expected a string of 1 to ${charsMax} characters`,
+  );
 }
 
-function messageOf(running: Running, what: string, [target, key, command, ...args]: readonly unknown[]): Envelope {
+function messageOf(running: MethodRun, what: string, [target, key, command, ...args]: readonly unknown[]): Envelope {
   const { draft, subject } = running;
   draft.checkOpen();
   if (!isObjectDefinition(target)) {
@@ -356,7 +362,7 @@ function messageOf(running: Running, what: string, [target, key, command, ...arg
   checkKey(key);
   const name = commandOf(target, command, what);
   checkSchemas(target, name, args, what === "ask" ? "ask of" : "send to");
-  const bytes = encoded(args, `the arguments of ${type}.${name}`, subject.machine.level);
+  const bytes = encodeCallValue(args, `the arguments of ${type}.${name}`, subject.machine.level);
   return {
     kind: TaskKind.Message,
     type,
@@ -381,17 +387,17 @@ function checkSchemas(target: ObjectDefinition, name: string, args: readonly unk
 /**
  * Encodes a value for a message or an answer. Throws if it is too large, or needs a higher feature level than `level`.
  */
-export function encoded(
+export function encodeCallValue(
   value: unknown,
   what: string,
   level: number,
   writer = new ValueWriter(WRITTEN_BYTES_MAX),
 ): Uint8Array {
-  return within(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE, level).value(value));
+  return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE, level).value(value));
 }
 
 /** Takes the bytes of the writer, or throws if they are too many. */
-export function within(bytesMax: number, writer: ValueWriter): Uint8Array {
+export function takeBytesWithinLimit(bytesMax: number, writer: ValueWriter): Uint8Array {
   if (writer.length <= bytesMax) return writer.take();
   throw new Mistake(`${writer.what} has ${writer.length} bytes, at most ${bytesMax}`);
 }

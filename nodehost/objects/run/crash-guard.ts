@@ -8,15 +8,15 @@
  * A stopped task runs again after `object retry`, or on a host whose definition of the type has different code.
  */
 import { crc32 } from "node:zlib";
-import { PHRASES, wasStoppedWith } from "../../../shared/codec/older-peers.js";
+import { STABLE_ERROR_PHRASES, wasStoppedWithCodeHash } from "../../../shared/codec/older-peers.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { repairEntry, suspectEntry } from "../state/entry.js";
-import { isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
+import { isStopped, NEVER_MS, qualifiedMethodName, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
 import type { CrashMarker, CrashRecord } from "./crash-marker.js";
-import { hasItsVersion } from "./gate.js";
-import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+import { isAwaitedVersionAvailable } from "./gate.js";
+import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /**
  * Once a method has this many stopped tasks, on one object or in the whole shard, its other tasks there fail without
@@ -61,13 +61,13 @@ export class CrashGuard {
    * has runs first, and a stopped task whose code has changed runs now.
    */
   scheduled<Given extends Task>(task: Given): Given {
-    if (hasItsVersion(this.#replica.machine, task)) return { ...task, dueMs: 0 };
+    if (isAwaitedVersionAvailable(this.#replica.machine, task)) return { ...task, dueMs: 0 };
     return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
   }
 
   /** True if the task was stopped for crashing a host, and this host has different code for its type. */
   #isCorrected(task: Task): boolean {
-    return isStopped(task) && !wasStoppedWith(task.error, this.#codeOf(task.type));
+    return isStopped(task) && !wasStoppedWithCodeHash(task.error, this.#codeOf(task.type));
   }
 
   /** Says why the task must not run; undefined if it may. */
@@ -78,10 +78,12 @@ export class CrashGuard {
       return stopReason(task, found);
     const { stopped } = this.#replica.machine.tasks;
     if (stopped.size === 0) return undefined;
-    const alike = [...stopped].filter((other) => methodOf(other) === methodOf(task) && !this.#isCorrected(other));
+    const alike = [...stopped].filter(
+      (other) => qualifiedMethodName(other) === qualifiedMethodName(task) && !this.#isCorrected(other),
+    );
     const ofObject = alike.filter(({ key }) => key === task.key).length;
     if (ofObject < STOPPED_OF_OBJECT && alike.length < STOPPED_OF_METHOD) return undefined;
-    return `not run, because ${alike.length} other runs of ${methodOf(task)} have ended hosts: correct or drop them`;
+    return `not run, because ${alike.length} other runs of ${qualifiedMethodName(task)} have ended hosts: correct or drop them`;
   }
 
   /** Writes the task to the crash marker file. Must be called just before the task runs. */
@@ -98,7 +100,7 @@ export class CrashGuard {
     const marker = this.#unreported;
     if (marker === undefined) return undefined;
     const { machine, env, shardId } = this.#replica;
-    await this.#replica.readPoint(OWN_REQUEST);
+    await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
     this.#replica.checkReadable();
     const task = machine.tasks.all.get(marker.taskId);
     if (task !== undefined) {
@@ -133,5 +135,5 @@ function checksumOf(definition: ObjectDefinition | undefined): number {
 
 function stopReason(task: Task, { hasHung, code }: CrashRecord): string {
   const what = hasHung ? "did not return and ended a host" : "was running when two host processes ended";
-  return `${methodOf(task)} ${what}: correct it, or use object retry or object drop ${PHRASES.stoppedWith(code)}`;
+  return `${qualifiedMethodName(task)} ${what}: correct it, or use object retry or object drop ${STABLE_ERROR_PHRASES.stoppedWith(code)}`;
 }

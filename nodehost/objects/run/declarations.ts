@@ -5,7 +5,7 @@ import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { partsOfIndex } from "../../../shared/objects/index-definition.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { Declaration } from "../state/data-changes.js";
+import type { IndexDeclaration } from "../state/data-changes.js";
 import type { Versions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -16,7 +16,7 @@ const SEPARATOR = "/";
 /**
  * Returns the names and versions of a definition's indexes. Below feature level 4, explicit index versions are ignored.
  */
-export function declarationOf({ version, indexes = {} }: ObjectDefinition, level: number): Declaration {
+export function declarationOf({ version, indexes = {} }: ObjectDefinition, level: number): IndexDeclaration {
   const sorted = Object.entries(indexes).sort(([a], [b]) => (a < b ? -1 : 1));
   const versions = sorted.map(([, index]) => partsOfIndex(index).version);
   const hasOwn = shardSupports(level, "indexVersions") && versions.some((own) => own > 0);
@@ -24,7 +24,7 @@ export function declarationOf({ version, indexes = {} }: ObjectDefinition, level
 }
 
 /** Returns a checksum of the source code of each index function, ignoring white space. No checksum is 0. */
-export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Declaration): number[] {
+export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: IndexDeclaration): number[] {
   const texts = new Map(Object.entries(indexes).map(([name, index]) => [name, String(partsOfIndex(index).value)]));
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
 }
@@ -51,7 +51,7 @@ export function versionsOfTypes(versions: Versions): [type: string, version: num
 }
 
 /** False if no replica has the code of this index any more, so that it is about to be replaced. */
-export function isInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {
+export function isIndexInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {
   return [versionsOf(machine.definitions), ...machine.versionsOfOthers()].some((versions) => {
     const own = versions.get(type + SEPARATOR + name);
     return isPlain === (own === undefined) && version === (own ?? versions.get(type));

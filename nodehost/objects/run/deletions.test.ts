@@ -7,7 +7,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
 import { stageEntry, sweepEntry } from "../state/data-changes.js";
 import { EntryKind, LEVEL_4, readKind } from "../state/entry.js";
-import { forgetEntry } from "../state/given-up.js";
+import { forgetGivenUpEntry } from "../state/given-up.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
 import { effectsEntry } from "../state/task-changes.js";
 
@@ -115,7 +115,7 @@ test("attempts are requeued, stalls are reported, and effects that were given up
   const entries = [
     effectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, requeuedBy: 1 }] }),
     effectsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
-    forgetEntry([]),
+    forgetGivenUpEntry([]),
   ];
   assert.deepEqual(entries.map(addsNothing), [true, true, true]);
 });

@@ -1,5 +1,5 @@
 /** Says which commands may be written while a disk or a heap is full: those that only delete. */
-import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import { EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { applyChanges } from "../state/draft.js";
 import { writesState } from "./application.js";
 import type { RunResult } from "./method.js";
@@ -15,7 +15,7 @@ const BOOKKEEPING_BYTES = 256;
  * True if a run changes nothing, or deletes data and adds at most `BOOKKEEPING_BYTES`. `state` is the state before the
  * run, and undefined if the object does not exist. `rows` has the run's uncommitted row changes.
  */
-export function onlyDeletes(result: RunResult, state: Tree | undefined, rows: RowDraft | undefined): boolean {
+export function onlyDeletes(result: RunResult, state: StateContainer | undefined, rows: RowDraft | undefined): boolean {
   const { removed, changes, rowBytes, sent = [], sentBytes, startedBytes, taskChanges = [], alarmMs } = result;
   if (sent.length > 0 || startedBytes > 0) return false;
   if (removed || !writesState(result)) return true;
@@ -25,6 +25,6 @@ export function onlyDeletes(result: RunResult, state: Tree | undefined, rows: Ro
   return (rowBytes > 0 || growth < 0 || cancels) && growth + sentBytes <= BOOKKEEPING_BYTES;
 }
 
-function sizeOf(state: Tree): number {
+function sizeOf(state: StateContainer): number {
   return encodeWith(state, "state", EXACT).length;
 }

@@ -6,12 +6,12 @@
 
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
 import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
-import { LineBudget } from "../../../shared/env/line-budget.js";
+import { LogRateLimiter } from "../../../shared/env/line-budget.js";
 import { inEmptyContext } from "../../../shared/patches/empty-context.js";
 import {
   checkProcessGuard,
+  type EffectContextStorage,
   guardProcess,
-  type Storage,
   storageOfProcess,
 } from "../../../shared/patches/process-guard.js";
 import type { Effect } from "../state/task.js";
@@ -21,7 +21,7 @@ import type { Watchdog } from "./watchdog.js";
 const STRAY_PERIOD_MS = 10_000;
 
 /** One attempt of an effect. */
-export interface Scope {
+export interface EffectAttemptScope {
   /** The object type and effect name, for log and error messages. */
   readonly what: string;
   readonly task: Pick<Effect, "type" | "key" | "name" | "label">;
@@ -36,8 +36,8 @@ export class EffectScopes {
   readonly #env: Pick<Env, "logger" | "metrics" | "timers" | "now">;
   readonly #watchdog: Watchdog | undefined;
   readonly #onError: ErrorHandler | undefined;
-  readonly #lines = new LineBudget(STRAY_PERIOD_MS);
-  #storage: Storage<Scope> | undefined;
+  readonly #lines = new LogRateLimiter(STRAY_PERIOD_MS);
+  #storage: EffectContextStorage<EffectAttemptScope> | undefined;
   #beats: TimerHandle | undefined;
 
   /**
@@ -51,7 +51,7 @@ export class EffectScopes {
   }
 
   /** Runs code of the effect in a fresh async context. */
-  enter<T>(scope: Scope, run: () => T): T {
+  enter<T>(scope: EffectAttemptScope, run: () => T): T {
     const isFirst = this.#storage === undefined;
     this.#storage ??= storageOfProcess();
     const storage = this.#storage;
@@ -89,7 +89,7 @@ export class EffectScopes {
   }
 
   /** Records this effect as the cause, should the process hang or exit now. */
-  blame(scope: Scope): void {
+  blame(scope: EffectAttemptScope): void {
     this.leave(() => {
       scope.mark();
       this.#watchdog?.begin(scope.what, true);
@@ -101,7 +101,7 @@ export class EffectScopes {
    * timers that the attempt has created. Once the attempt has ended, an error there is as likely to come from other
    * application code, so the report names no object.
    */
-  onStray({ what, task, number, state }: Scope, error: unknown, origin: string): void {
+  onStray({ what, task, number, state }: EffectAttemptScope, error: unknown, origin: string): void {
     const { logger, metrics } = this.#env;
     const help = "Rejected promises and exceptions that the application left unhandled";
     metrics.counter("drumline_object_stray_errors_total", help).add();

@@ -10,37 +10,50 @@
  * expiry.
  */
 
-import { PHRASES } from "../../../shared/codec/older-peers.js";
-import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
+import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
+import { type ErrorCode, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkNotTooFar } from "../../../shared/objects/deadline.js";
-import type { InsideMessage, Message, Origin } from "../../../shared/objects/message.js";
+import { checkDeadlineNotTooFar } from "../../../shared/objects/deadline.js";
+import type { EffectCallMessage, EffectCallOrigin, Message } from "../../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
-import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
-import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
-import { QueueWait } from "../../../shared/scheduling/queue-wait.js";
+import type { BatchResultSink, CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
+import { QueueLoadShedder } from "../../../shared/scheduling/queue-wait.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { isSlow, SLOW_RUN_MS } from "../../../shared/scheduling/slow-calls.js";
-import type { Accepts } from "../../../shared/types/capacity.js";
+import type { AcceptedWrites } from "../../../shared/types/capacity.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
-import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
+import { SWEEP_MS as ANSWERS_SWEEP_MS, answerBindingOf, checkId, storedResult } from "../state/answers.js";
 import type { ObjectName } from "../state/expiry.js";
-import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
-import type { Stored } from "../state/stored-object.js";
-import { type Envelope, shownName, TaskKind } from "../state/task.js";
-import { bytesOf, objectOf, type Task } from "../state/task-store.js";
-import { type Application, tooOld } from "./application.js";
-import { type Backpressure, Sender } from "./backpressure.js";
-import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
-import { checkStillRuns, expiredText, stops, tooNew, type Work, workOf } from "./gate.js";
+import { type Answer, type AnswerBinding, AnswerKind, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
+import type { StoredObject } from "../state/stored-object.js";
+import { type Envelope, TaskKind, taskDisplayName } from "../state/task.js";
+import { objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
+import { type Application, newerIndexesReason } from "./application.js";
+import { type Backpressure, SenderKind } from "./backpressure.js";
+import { CommandBatch, hasFailed, runTask, type TaskRunDeps } from "./command-batch.js";
+import {
+  activityOfTask,
+  checkStillRuns,
+  conditionBlocks,
+  expiredWaitMessage,
+  type GatedActivity,
+  newerObjectReason,
+} from "./gate.js";
 import { heapHint } from "./heap-budgets.js";
-import type { Method, Subject } from "./method.js";
+import type { Method, MethodTarget } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
-import { appliedOf, CALL_TIMEOUT_MS, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+import {
+  appliedResultOrError,
+  CALL_TIMEOUT_MS,
+  INTERNAL_REQUEST_OPTIONS,
+  type ReplicaPort,
+  shardTime,
+} from "./replica-port.js";
 import type { RunnerElection } from "./runner-election.js";
 import { proposeAcrossTerms } from "./slow-outcomes.js";
 
@@ -65,12 +78,12 @@ const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value }
 
 /** A call of a command or query, from a client or from an effect. */
 export type MethodCall = ObjectCall &
-  InsideMessage & {
+  EffectCallMessage & {
     /**
      * Called just before a command runs. An error that it returns fails the call immediately, although the state may not be
      * committed.
      */
-    readonly guard?: ((subject: Pick<Subject, "state">) => OpError | undefined) | undefined;
+    readonly guard?: ((subject: Pick<MethodTarget, "state">) => OpError | undefined) | undefined;
   };
 
 /** The error for an effect that calls its own object after the object was removed. */
@@ -84,12 +97,12 @@ interface Command {
   readonly id: CallId;
   /** The method to run. It is looked up again if the definition is replaced while the command waits. */
   method: Method;
-  readonly binding: Binding;
+  readonly binding: AnswerBinding;
 }
 
 /** The common fields of commands or tasks that have arrived together. */
 export interface Arrival {
-  readonly recipient: Recipient;
+  readonly recipient: BatchResultSink;
   readonly signal: AbortSignal | undefined;
   /** The shard's wall-clock time at the arrival. The other times here come from the monotonic clock. */
   readonly timeMs: number;
@@ -100,16 +113,16 @@ export interface Arrival {
 
 /** What the executor needs to delay commands and tasks of an expired object. tasks/expiry-waits.ts implements it. */
 interface Expiries {
-  blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean;
+  blocks(work: GatedActivity, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean;
   hurry(object: ObjectName, resume: () => void): void;
   onChanged(object: ObjectName): void;
 }
 
-export interface ExecutorParts extends TaskParts {
+export interface ExecutorDeps extends TaskRunDeps {
   readonly election: RunnerElection;
   readonly counters: Pick<MethodCounters, "count">;
   readonly expiry: Expiries;
-  readonly slices: CallSlices;
+  readonly slices: CallScheduler;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -154,11 +167,11 @@ export class Executor {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
   readonly #application: Application;
-  readonly #courier: ExecutorParts["courier"];
-  readonly #parts: ExecutorParts;
-  readonly #counters: ExecutorParts["counters"];
+  readonly #courier: ExecutorDeps["courier"];
+  readonly #parts: ExecutorDeps;
+  readonly #counters: ExecutorDeps["counters"];
   readonly #turns: ShardQueue;
-  readonly #wait: QueueWait;
+  readonly #wait: QueueLoadShedder;
   /**
    * The tasks of the current `runTasks` call that found no capacity for their messages, and the tasks queued behind
    * them.
@@ -195,9 +208,9 @@ export class Executor {
    */
   #graceEndMs = 0;
   /** Which writes the host has capacity for, read once at the start of each time slice. */
-  #accepts: Accepts = "all";
+  #accepts: AcceptedWrites = "all";
 
-  constructor(replica: ReplicaPort, parts: ExecutorParts) {
+  constructor(replica: ReplicaPort, parts: ExecutorDeps) {
     const { election, application, courier, counters } = parts;
     this.#replica = replica;
     this.#election = election;
@@ -206,11 +219,11 @@ export class Executor {
     this.#parts = parts;
     this.#counters = counters;
     this.#turns = new ShardQueue(parts.slices, replica.shardId);
-    this.#wait = new QueueWait(parts.slices.meter, replica.shardId);
+    this.#wait = new QueueLoadShedder(parts.slices.meter, replica.shardId);
   }
 
   /** Creates the `Arrival` for a batch of commands, so that the clocks are read once for all of them. */
-  arrival(recipient: Recipient, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): Arrival {
+  arrival(recipient: BatchResultSink, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): Arrival {
     const arrivedMs = this.#replica.env.now();
     const timeMs = shardTime(this.#replica);
     return { recipient, signal, timeMs, arrivedMs, timeoutMs, deadlineMs: arrivedMs + timeoutMs };
@@ -223,17 +236,17 @@ export class Executor {
   add(call: MethodCall, method: Method, arrival: Arrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
-      throw invalidBecause(
+      throw invalidArgumentWithReason(
         "isCommand",
-        `${PHRASES.isCommand(method.what)}: over HTTP use POST, and over gRPC give it a call id`,
+        `${STABLE_ERROR_PHRASES.isCommand(method.what)}: over HTTP use POST, and over gRPC give it a call id`,
       );
     checkId(id);
-    checkNotTooFar(id, arrival.timeMs);
+    checkDeadlineNotTooFar(id, arrival.timeMs);
     if (this.#openCount >= LIMITS.objectCallsMax) {
       this.#parts.slices.meter.addRejected(shardId, 1, "host");
       throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId} are in progress`);
     }
-    const command = { call, id, method, binding: bindingOf(call, id, arrival.timeMs) };
+    const command = { call, id, method, binding: answerBindingOf(call, id, arrival.timeMs) };
     const queue = this.#queueOf(call);
     if (this.#openCount === 0) this.#wait.reset(arrival.arrivedMs);
     else if (this.#wait.isBacklogged) this.#checkWait(queue, command, arrival);
@@ -276,7 +289,7 @@ export class Executor {
         answer();
       };
       // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
-      const arrival = this.arrival({ answer, fail }, OWN_REQUEST);
+      const arrival = this.arrival({ answer, fail }, INTERNAL_REQUEST_OPTIONS);
       for (const task of tasks) this.#enqueue(this.#queueOf(task), task, arrival, 0);
       if (tasks.length === 0) resolve();
     });
@@ -294,7 +307,7 @@ export class Executor {
     const found = this.#queues.get(type)?.get(key);
     if (found !== undefined) return found;
     if (this.#queueCount >= this.#queuesMax) this.#dropIdleQueues();
-    const queue = { type, key, waiting: NONE, busy: false };
+    const queue = { type, key, waiting: EMPTY_LIST, busy: false };
     this.#queues.set(type, (this.#queues.get(type) ?? new Map<string, Queue>()).set(key, queue));
     this.#queueCount += 1;
     return queue;
@@ -324,7 +337,7 @@ export class Executor {
       unlisten: undefined,
     };
     this.#openCount += 1;
-    queue.waiting = pushed(queue.waiting, pending);
+    queue.waiting = pushOrCreate(queue.waiting, pending);
     if (!queue.busy) this.#runSoon(queue);
     if (arrival.signal !== undefined) this.#cancelWith(arrival.signal, pending);
     if (!this.#sweeping) this.#sweepLater();
@@ -430,7 +443,7 @@ export class Executor {
 
   #refuseWaiting(queue: Queue, error: OpError): void {
     for (const pending of queue.waiting) this.#settle(pending, error);
-    queue.waiting = NONE;
+    queue.waiting = EMPTY_LIST;
   }
 
   /**
@@ -460,7 +473,7 @@ export class Executor {
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine, env, budgets } = this.#replica;
     const batch = new CommandBatch(machine, queue, now, budgets);
-    let calls: readonly Pending[] = NONE;
+    let calls: readonly Pending[] = EMPTY_LIST;
     let taken = 0;
     for (const pending of queue.waiting) {
       const { work } = pending;
@@ -482,10 +495,10 @@ export class Executor {
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, batch, pending) : this.#runTask(work, batch);
       this.#timeRun(pending, env.now());
-      if (pending.answer !== undefined) calls = pushed(calls, pending);
+      if (pending.answer !== undefined) calls = pushOrCreate(calls, pending);
       else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
-    queue.waiting = taken === queue.waiting.length ? NONE : queue.waiting.slice(taken);
+    queue.waiting = taken === queue.waiting.length ? EMPTY_LIST : queue.waiting.slice(taken);
     const { bytes, startedBytes } = batch;
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
   }
@@ -514,7 +527,7 @@ export class Executor {
     if (!isSlow(runMs, totalMs)) return;
     const { type, key, name } = "call" in work ? work.call : work;
     const commitMs = Math.max(0, Math.round(totalMs) - waitMs - runMs);
-    const call = { shardId: this.#replica.shardId, type, key, method: shownName(name), waitMs, runMs, commitMs };
+    const call = { shardId: this.#replica.shardId, type, key, method: taskDisplayName(name), waitMs, runMs, commitMs };
     this.#application.slowCalls.log(call, nowMs);
   }
 
@@ -526,11 +539,11 @@ export class Executor {
     const { expiry } = this.#parts;
     return "call" in work
       ? expiry.blocks("command", stored, now, work.call.origin)
-      : expiry.blocks(workOf(work), stored, now);
+      : expiry.blocks(activityOfTask(work), stored, now);
   }
 
   #awaitExpiry(object: Queue, pending: Pending): void {
-    const name = objectOf(object);
+    const name = objectIdOf(object);
     const commands = this.#setAside.get(name) ?? new Set();
     this.#setAside.set(name, commands.add(pending));
     this.#parts.expiry.hurry(object, () => {
@@ -553,7 +566,9 @@ export class Executor {
       if (method?.kind !== "command") return invalid(`${command.method.what} is no longer a command`);
       command.method = method;
     }
-    const refusal = tooNew("command", stored, command.method.definition) ?? tooOld(machine, command.method.definition);
+    const refusal =
+      newerObjectReason("command", stored, command.method.definition) ??
+      newerIndexesReason(machine, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
@@ -591,7 +606,7 @@ export class Executor {
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
     const result = this.#application.run(method, call, batch, this.#sendBlockReason);
-    if (this.#accepts === "deletions" && stops("full", "command") && !batch.onlyDeletes(result))
+    if (this.#accepts === "deletions" && conditionBlocks("full", "command") && !batch.onlyDeletes(result))
       return void this.#settle(pending, this.#replica.capacity.refuse());
     const answer = batch.keep(result);
     // Do not store this answer, so that the caller can correct the arguments and retry with the same idempotency key.
@@ -601,7 +616,7 @@ export class Executor {
   }
 
   readonly #sendBlockReason = (message: Envelope): string | undefined =>
-    this.#courier.blockReason(message, Sender.Caller);
+    this.#courier.blockReason(message, SenderKind.Caller);
 
   readonly #untilRoom: Backpressure = () =>
     this.#replica.capacity.accepts() === "all" ? undefined : this.#replica.capacity.refuse().message;
@@ -624,7 +639,7 @@ export class Executor {
     this.#replica.capacity.reserveLog(-groups.reduce((sum, { bytes }) => sum + bytes, 0));
     const outcomes = groups.map(({ outcome }) => outcome);
     const nowMs = this.#replica.env.now();
-    let endMs = nowMs + OWN_REQUEST.timeoutMs;
+    let endMs = nowMs + INTERNAL_REQUEST_OPTIONS.timeoutMs;
     let hasBlocked = false;
     for (const { calls } of groups) {
       for (const { arrival, runMs } of calls) {
@@ -644,14 +659,14 @@ export class Executor {
     const entry = encodeEntry(timeMs, outcomes);
     const onlyDeletes = this.#accepts === "deletions";
     if (hasBlocked) {
-      this.#graceEndMs = nowMs + OWN_REQUEST.timeoutMs;
+      this.#graceEndMs = nowMs + INTERNAL_REQUEST_OPTIONS.timeoutMs;
       const proposal = { entry, timeoutMs: endMs - nowMs, onlyDeletes, isClosed: () => this.#isClosed };
       proposeAcrossTerms(this.#replica, proposal, settled);
     } else this.#replica.propose(entry, endMs - nowMs, settled, onlyDeletes);
   }
 
   #applied(groups: readonly Group[], settled: RequestResult): void {
-    const result = appliedOf(settled);
+    const result = appliedResultOrError(settled);
     const nowMs = this.#replica.env.now();
     const first = groups[0]?.calls[0];
     if (first !== undefined) this.#wait.onFinished(nowMs - first.arrival.arrivedMs - first.waitMs);
@@ -693,7 +708,7 @@ export class Executor {
     if (hasFailed(answer)) this.#application.failures.trackTask(work, answer);
     const what =
       answer.kind === AnswerKind.Refused ? "was refused, and is not retried" : "failed, and runs again later";
-    const fields = { type: work.type, key: work.key, command: shownName(work.name), reason: answer.code };
+    const fields = { type: work.type, key: work.key, command: taskDisplayName(work.name), reason: answer.code };
     this.#replica.env.logger.warn(fields, `a task ${what}`);
   }
 
@@ -733,8 +748,8 @@ export class Executor {
     const { work, answer, open } = pending;
     const outcome = answer === undefined ? "rejected" : "unknown";
     if (!open) return;
-    const isSetAside = "call" in work && this.#setAside.get(objectOf(work.call))?.has(pending) === true;
-    const what = "call" in work ? (isSetAside ? expiredText(work.call) : work.method.what) : work.type;
+    const isSetAside = "call" in work && this.#setAside.get(objectIdOf(work.call))?.has(pending) === true;
+    const what = "call" in work ? (isSetAside ? expiredWaitMessage(work.call) : work.method.what) : work.type;
     this.#settle(pending, new OpError(code, what, { outcome }));
   }
 
@@ -762,7 +777,7 @@ export class Executor {
 }
 
 function argumentBytesOf({ work }: Pending): number {
-  return "call" in work ? work.call.args.length : bytesOf(work);
+  return "call" in work ? work.call.args.length : taskSizeBytes(work);
 }
 
 /**

@@ -12,11 +12,11 @@ import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracke
 import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
-import { cut, describeThrown, stackOf } from "../../../shared/text/thrown.js";
+import { describeThrown, stackOf, truncateText } from "../../../shared/text/thrown.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { GivenUp } from "../state/given-up.js";
+import type { GivenUpEffect } from "../state/given-up.js";
 import type { Answer } from "../state/outcome.js";
-import { ALARM, shownName, TaskKind } from "../state/task.js";
+import { ALARM, TaskKind, taskDisplayName } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
 /**
@@ -65,7 +65,7 @@ export class Failures {
 
   /** Passes a task's error to `onError`. Call it once the failure is committed. */
   trackTask({ type, key, name, failures }: Task, answer: Answer): void {
-    this.track(answer, { kind: "task", type, key, name: shownName(name), attempt: failures + 1 });
+    this.track(answer, { kind: "task", type, key, name: taskDisplayName(name), attempt: failures + 1 });
   }
 
   /** The text to store with a task that has failed with this answer. */
@@ -74,7 +74,7 @@ export class Failures {
     const whole = thrown?.text ?? "";
     // Shorten a long error with `describeThrown`, because cutting off its end would lose its causes.
     const text = whole.length <= TASK_TEXT_CHARS ? whole : describeThrown(error ?? whole, TASK_TEXT_CHARS);
-    const details = [timeMs, this.#hostId, text, cut(frame, TASK_STACK_CHARS)];
+    const details = [timeMs, this.#hostId, text, truncateText(frame, TASK_STACK_CHARS)];
     return `${code}${SEPARATOR}${JSON.stringify(details)}`;
   }
 
@@ -87,12 +87,12 @@ export class Failures {
     const ofTask = "kind" in run && run.kind === TaskKind.Effect ? "effect" : "message";
     const kind = "dueMs" in run ? (name === ALARM ? "alarm" : ofTask) : "call";
     const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
-    this.#recent.push({ kind, shardId, type, key, name: shownName(name), args, caller, error: code, ...details });
+    this.#recent.push({ kind, shardId, type, key, name: taskDisplayName(name), args, caller, error: code, ...details });
     if (this.#recent.length > FAILED_CALLS_KEPT) this.#recent.shift();
     if (kind === "call") this.track(answer, { kind, type, key, name });
   }
 
-  rememberGivenUp(shardId: ShardId, effect: Omit<GivenUp, "number">): void {
+  rememberGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): void {
     const args = effect.args.length <= CALL_ARGUMENTS_BYTES ? effect.args : undefined;
     this.#givenUp.push({ ...failureOfGivenUp(shardId, effect), args });
     if (this.#givenUp.length > FAILED_CALLS_KEPT) this.#givenUp.shift();
@@ -104,7 +104,7 @@ export class Failures {
   }
 }
 
-export function failureOfGivenUp(shardId: ShardId, effect: Omit<GivenUp, "number">): EncodedFailure {
+export function failureOfGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): EncodedFailure {
   const { type, key, name, args, label: id, attempts: failures, reason, error } = effect;
   return { kind: "effect", shardId, type, key, name, args, id, ...readTaskError(error), failures, givenUp: reason };
 }
@@ -153,5 +153,8 @@ export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
   const own = frames.findIndex(
     (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
   );
-  return { text: textOf(thrown), stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
+  return {
+    text: textOf(thrown),
+    stack: truncateText(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX),
+  };
 }

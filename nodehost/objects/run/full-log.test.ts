@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { SMALL_WRITE_BYTES, UNLIMITED } from "../../../shared/types/capacity.js";
+import { SMALL_WRITE_BYTES, UNLIMITED_CAPACITY } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject } from "../../objects.js";
 import { commit, type ReplicaPort } from "./replica-port.js";
@@ -47,7 +47,7 @@ test("commands wait for room among the writes under way, in their order and with
 test("a large entry of another kind is refused while there is no room, and a small one passes", async () => {
   const propose: ReplicaPort["propose"] = (_entry, _timeoutMs, settled) =>
     settled({ code: "completed", index: 1, result: { value: 0 } });
-  const replica = { capacity: { ...UNLIMITED, hasRoom: () => false }, propose } as unknown as ReplicaPort;
+  const replica = { capacity: { ...UNLIMITED_CAPACITY, hasRoom: () => false }, propose } as unknown as ReplicaPort;
   await commit(replica, new Uint8Array(SMALL_WRITE_BYTES));
   const busy = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected" };
   await assert.rejects(commit(replica, new Uint8Array(SMALL_WRITE_BYTES + 1)), busy);

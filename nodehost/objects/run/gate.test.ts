@@ -8,13 +8,13 @@ import { test } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { SplitShards } from "../../../test/kit/split-shards.js";
 import { messagesEntry } from "../state/entry.js";
 import { plainMessage } from "../state/task.js";
-import { GATE, type Obstacle, type Verdict, type Work } from "./gate.js";
+import { type BlockingCondition, GATE, type GatedActivity, type Verdict } from "./gate.js";
 
 const ITEM = { type: "item", key: "a" };
 const NO_ARGUMENTS = encodeValue([], "arguments");
@@ -87,14 +87,14 @@ interface Probe {
   hasRun?(scene: Scene): boolean;
 }
 
-const PROBES: Partial<Record<Work, Probe>> = {
+const PROBES: Partial<Record<GatedActivity, Probe>> = {
   command: { call: async ({ shards }) => (await shards.send("a", "mark", ["x"], { shardId: 1 })) !== 1 },
   query: { call: ({ shards }) => shards.send("a", "exists", [], { shardId: 1 }) },
   watch: {
     async call({ shards }) {
       const query = encodeWatchQuery({ ...ITEM, name: "exists", args: NO_ARGUMENTS });
       for await (const { value, index } of shards.replica().reads.watch(query, {}))
-        return returnedBy(decodeWatchAnswer(value as Uint8Array, index));
+        return unwrapAnswer(decodeWatchAnswer(value as Uint8Array, index));
       return assert.fail("the watch has ended");
     },
   },
@@ -133,7 +133,7 @@ function delivery(fromShardId: number): Uint8Array {
 }
 
 /** Each puts its obstacle in the way, and resolves to the function that removes it. */
-const OBSTACLES: Record<Obstacle, (scene: Scene, work: Work) => Promise<() => unknown>> = {
+const OBSTACLES: Record<BlockingCondition, (scene: Scene, work: GatedActivity) => Promise<() => unknown>> = {
   async paused({ shards }) {
     // A message of shard 0 writes the row with which a restore pauses a copy.
     shards.machine().update([{ index: shards.machine().index + 1, cmd: delivery(0) }]);
@@ -162,14 +162,18 @@ const OBSTACLES: Record<Obstacle, (scene: Scene, work: Work) => Promise<() => un
 };
 
 /** What the caller of refused work is told. */
-const REFUSALS: Partial<Record<Obstacle, RegExp>> = {
+const REFUSALS: Partial<Record<BlockingCondition, RegExp>> = {
   frozen: /DL_ERR_SHARD_NOT_READY .*is being split/,
   retired: /DL_ERR_INVALID_OPERATION .*was split/,
   tooNew: /DL_ERR_(VERSION|INVALID_OPERATION) .*version 2 wrote item "a"/,
   full: /DL_ERR_DISK_FULL/,
 };
 
-async function observe(work: Work, { stores, call, hasRun }: Probe, obstacle: Obstacle): Promise<Verdict> {
+async function observe(
+  work: GatedActivity,
+  { stores, call, hasRun }: Probe,
+  obstacle: BlockingCondition,
+): Promise<Verdict> {
   const scene = new Scene();
   const { shards } = scene;
   await shards.call("a", "create");
@@ -218,10 +222,10 @@ test("the gate has the documented table", () => {
   assert.deepEqual(GATE, EXPECTED);
 });
 
-for (const [work, probe] of Object.entries(PROBES) as [Work, Probe][]) {
+for (const [work, probe] of Object.entries(PROBES) as [GatedActivity, Probe][]) {
   test(`${work} runs, waits or is refused as the table says`, async () => {
     const observed: Record<string, Verdict> = {};
-    for (const obstacle of Object.keys(OBSTACLES) as Obstacle[])
+    for (const obstacle of Object.keys(OBSTACLES) as BlockingCondition[])
       observed[obstacle] = await observe(work, probe, obstacle).catch((cause: unknown) => {
         throw new Error(`${work} while ${obstacle}`, { cause });
       });

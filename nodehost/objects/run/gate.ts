@@ -13,19 +13,19 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type ShardState, shardStateOf } from "../state/shard-state.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 import { isEffect, TaskKind } from "../state/task.js";
-import { awaitsVersion, isMessage, methodOf, type Task } from "../state/task-store.js";
+import { awaitsVersion, isMessage, qualifiedMethodName, type Task } from "../state/task-store.js";
 import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
 
 /**
  * A condition that can block an activity. Besides the shard's states (state/shard-state.ts), these are:
  * - expired: the object is past its expiry, and is not removed yet.
- * - tooNew: a newer version of the application than this host's has written the object or stored the task, as after a
- *   rollback.
+ * - newerObjectReason: a newer version of the application than this host's has written the object or stored the task,
+ *   as after a rollback.
  * - full: the host has no space for more data. Commands and tasks that add nothing still run (deletions.ts).
  */
-export type Obstacle = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
+export type BlockingCondition = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
 
 /**
  * What happens to an activity. "forwarded": after a split, the child shard that owns the object's key runs it. "skips":
@@ -35,7 +35,7 @@ export type Verdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
 
 type Cells = [Verdict, Verdict, Verdict, Verdict, Verdict, Verdict];
 
-function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<Record<Obstacle, Verdict>> {
+function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<Record<BlockingCondition, Verdict>> {
   return { paused, frozen, retired, expired, tooNew, full };
 }
 
@@ -46,7 +46,7 @@ function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
  */
 // biome-ignore format: the columns are aligned
 export const GATE = {
-  //                    paused   frozen     retired      expired  tooNew     full
+  //                    paused   frozen     retired      expired  newerObjectReason     full
   command:         row(["runs",  "waits",   "forwarded", "waits", "refused", "refused"]),
   query:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
   watch:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
@@ -71,17 +71,17 @@ export const GATE = {
   control:         row(["runs",  "runs",    "runs",      "runs",  "runs",    "runs"]),
 } as const;
 
-export type Work = keyof typeof GATE;
+export type GatedActivity = keyof typeof GATE;
 
 type Shard = Pick<ShardMachine, "received" | "split">;
 
 /** Says whether this activity may run, given whether the shard is open, paused, frozen or retired. */
-export function verdictOf(work: Work, shard: Shard): Verdict {
+export function verdictOf(work: GatedActivity, shard: Shard): Verdict {
   const state = shardStateOf(shard);
   return state === "open" ? "runs" : GATE[work][state];
 }
 
-export function mayRun(work: Work, shard: Shard): boolean {
+export function mayRun(work: GatedActivity, shard: Shard): boolean {
   return verdictOf(work, shard) === "runs";
 }
 
@@ -89,23 +89,23 @@ export function mayRun(work: Work, shard: Shard): boolean {
  * Returns the error for a request that a frozen or retired shard refuses. Only the error of a frozen shard is
  * retryable.
  */
-export function refusalOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
+export function splitRefusalError({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
   return shardStateOf(machine) === "retired" ? splitError(shardId) : frozenError();
 }
 
 /**
  * Checks the gate again after an activity has waited for something else. Throws if a split has frozen the shard since.
  */
-export function checkStillRuns(work: Work, shard: Shard): void {
+export function checkStillRuns(work: GatedActivity, shard: Shard): void {
   if (!mayRun(work, shard)) throw frozenError();
 }
 
 /** True if this condition keeps the activity from running normally. */
-export function stops(obstacle: Obstacle, work: Work): boolean {
+export function conditionBlocks(obstacle: BlockingCondition, work: GatedActivity): boolean {
   return GATE[work][obstacle] !== "runs";
 }
 
-export function workOf(task: Task): Work {
+export function activityOfTask(task: Task): GatedActivity {
   if (isMessage(task)) return "message";
   if (task.kind === TaskKind.Expiry) return "expiry";
   if (task.kind === TaskKind.Result) return "result";
@@ -113,17 +113,17 @@ export function workOf(task: Task): Work {
 }
 
 /** Returns the message that explains why a call or message waits for an expired object. */
-export function expiredText({ type, key }: ObjectName): string {
+export function expiredWaitMessage({ type, key }: ObjectName): string {
   return `${type} ${JSON.stringify(key)} has expired, and its overdue timers and their effects run first, once no import holds them back`;
 }
 
 /** Returns an error message if a newer version of the type has written the object, and that blocks this activity. */
-export function tooNew(
-  work: Work,
-  stored: Stored | undefined,
+export function newerObjectReason(
+  work: GatedActivity,
+  stored: StoredObject | undefined,
   { name, version }: ObjectDefinition,
 ): string | undefined {
-  if (stored === undefined || stored.version <= version || !stops("tooNew", work)) return undefined;
+  if (stored === undefined || stored.version <= version || !conditionBlocks("tooNew", work)) return undefined;
   const what = `${name} ${JSON.stringify(stored.key)}`;
   const forward = `release this code as version ${stored.version + 1} with a migrate that converts back`;
   const ways = `deploy version ${stored.version} again, or ${forward}`;
@@ -134,8 +134,12 @@ export function tooNew(
  * Throws DL_ERR_VERSION for a read of an object that a newer version of the type has written. The client then asks each
  * other replica once, because one may have that version.
  */
-export function checkNotTooNew(work: Work, stored: Stored | undefined, definition: ObjectDefinition): void {
-  const refusal = tooNew(work, stored, definition);
+export function checkNotTooNew(
+  work: GatedActivity,
+  stored: StoredObject | undefined,
+  definition: ObjectDefinition,
+): void {
+  const refusal = newerObjectReason(work, stored, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal, { fields: { reason: "tooNew" } });
 }
 
@@ -146,22 +150,22 @@ export function checkNotTooNew(work: Work, stored: Stored | undefined, definitio
  * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. It is
  * not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
  */
-export function newerReason(
+export function newerTaskReason(
   { definitions }: Pick<ShardMachine, "definitions">,
   task: Task,
-  stored: Stored | undefined,
+  stored: StoredObject | undefined,
 ): string | undefined {
   const definition = definitions.get(task.type);
-  const work = workOf(task);
-  if (definition === undefined || !stops("tooNew", work)) return undefined;
+  const work = activityOfTask(task);
+  if (definition === undefined || !conditionBlocks("tooNew", work)) return undefined;
   const version = task.provenance?.version ?? 0;
-  if (version <= definition.version) return isEffect(task) ? undefined : tooNew(work, stored, definition);
-  const what = `version ${version} stored this ${methodOf(task)}, and this host has version ${definition.version}`;
+  if (version <= definition.version) return isEffect(task) ? undefined : newerObjectReason(work, stored, definition);
+  const what = `version ${version} stored this ${qualifiedMethodName(task)}, and this host has version ${definition.version}`;
   return `${what}: it runs when you deploy version ${version} or later, or use object drop`;
 }
 
 /** True if the task has waited for a version that this host has. */
-export function hasItsVersion(machine: ShardMachine, task: Task): boolean {
+export function isAwaitedVersionAvailable(machine: ShardMachine, task: Task): boolean {
   if (!awaitsVersion(task) || !machine.definitions.has(task.type)) return false;
-  return newerReason(machine, task, machine.find(task.type, task.key)) === undefined;
+  return newerTaskReason(machine, task, machine.find(task.type, task.key)) === undefined;
 }

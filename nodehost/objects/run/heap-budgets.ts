@@ -10,14 +10,14 @@
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { cacheOf, HEAP_SHARES, type HeapUser } from "../../../shared/types/heap.js";
+import { cacheOf, HEAP_SHARES, type MemoryReportingStateMachine } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import type { ShardMachine } from "../state/machine.js";
 
 /** A shard's whole outbox may be this many times as large as its budget for one destination shard. */
-export const FULL_LINKS_MAX = 4;
+export const OUTBOX_BUDGET_FACTOR = 4;
 
-type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers"> & HeapUser;
+type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers"> & MemoryReportingStateMachine;
 
 interface Kind {
   /** The budget of a shard whose host has enough free heap. */
@@ -55,7 +55,7 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
     extraBytes: ({ tasks }) => (tasks.messages - tasks.parked) * MESSAGE_EXTRA_BYTES,
   },
   outbox: {
-    bytesMax: FULL_LINKS_MAX * LIMITS.objectMessagesBytesMax,
+    bytesMax: OUTBOX_BUDGET_FACTOR * LIMITS.objectMessagesBytesMax,
     share: 1 / 4,
     bytes: ({ outbox }) => outbox.bytes,
     extraBytes: ({ outbox }) => outbox.all.size * MESSAGE_EXTRA_BYTES,

@@ -1,8 +1,8 @@
 /** Indexes and `find`: wrong use, `authorize`, filling, and versions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { finders } from "../../../shared/client/objects/data-calls.js";
-import { findIn } from "../../../shared/objects/find.js";
+import { createShardFinders } from "../../../shared/client/objects/data-calls.js";
+import { findAcrossShards } from "../../../shared/objects/find.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { decodeValue, defineObject, encodeValue, Refusal } from "../../objects.js";
@@ -10,7 +10,7 @@ import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { objectApp } from "../app.js";
-import { type DataChanges, fillEntry, stageEntry, sweepEntry } from "../state/data-changes.js";
+import { type DataChanges, indexBuildEntry, stageEntry, sweepEntry } from "../state/data-changes.js";
 import { levelEntry } from "../state/entry.js";
 import { ObjectMachine } from "../state/machine.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
@@ -46,7 +46,13 @@ function find(shards: ObjectShards, options: unknown = {}, shardIds = [1]): Prom
   const call = async ({ shardId, args }: { shardId: number; args: Uint8Array }) => {
     return { value: encodeValue(await shards.operate(shardId, "find", decodeValue(args) as never), ""), index: 0 };
   };
-  return all(findIn(finders({ call, watch: () => assert.fail() }, shardIds), { type: "order", index: "n" }, options));
+  return all(
+    findAcrossShards(
+      createShardFinders({ call, watch: () => assert.fail() }, shardIds),
+      { type: "order", index: "n" },
+      options,
+    ),
+  );
 }
 
 function filled(shards: ObjectShards, version: number): Promise<void> {
@@ -184,13 +190,13 @@ const ENTRIES = [
   levelEntry(3),
   outcome("a", 0, 1),
   outcome("b", 0, 1),
-  fillEntry({ ...DECLARED, id: 0, from: "", next: "", objects: [] }),
+  indexBuildEntry({ ...DECLARED, id: 0, from: "", next: "", objects: [] }),
   stageEntry({ timeMs: 5, id: "s", part: 0, rows: ROWS }),
   outcome("a", 2, 2, {
     indexed: { ...DECLARED, values: ["snew\u0000"] },
     collections: [{ name: "c", isCleared: true, last: 4, staged: { id: "s", parts: 1 }, rows: [["sl", "\u0002"]] }],
   }),
-  fillEntry({
+  indexBuildEntry({
     ...DECLARED,
     ...{ id: 1, from: "", next: "" },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, error: "", values: ["sold\u0000"] })),

@@ -2,7 +2,12 @@
  * Counts the runs of one replica's methods, until the host takes the counts (keyspace-meter.ts). Every call passes
  * through here, so a run costs two lookups and three additions, and allocates nothing.
  */
-import { DURATION_BOUNDS_MS, type HotKey, noRuns, type RunCounts } from "../../../shared/types/object-reports.js";
+import {
+  DURATION_BOUNDS_MS,
+  emptyRunCounts,
+  type HotKey,
+  type RunCounts,
+} from "../../../shared/types/object-reports.js";
 
 /** Runs of one method, with the sum of their durations. */
 export interface TimedRuns extends RunCounts {
@@ -10,7 +15,7 @@ export interface TimedRuns extends RunCounts {
 }
 
 /** The runs of a replica since the last `take`. */
-export interface TakenRuns {
+export interface MethodRunCounts {
   /** The counts by object type and method name. */
   readonly runs: ReadonlyMap<string, ReadonlyMap<string, TimedRuns>>;
   readonly hotKeys: readonly HotKey[];
@@ -23,8 +28,8 @@ export interface TakenRuns {
 const COUNTED_KEYS = 64;
 
 /** Returns zeroed counts. */
-export function noTimedRuns(): TimedRuns {
-  const { outcomes, durations } = noRuns();
+export function emptyTimedRuns(): TimedRuns {
+  const { outcomes, durations } = emptyRunCounts();
   return { outcomes, durations, sumMs: 0 };
 }
 
@@ -48,7 +53,7 @@ export class MethodCounters {
     if (this.#keys !== undefined) this.#countKey(type, key);
   }
 
-  take(): TakenRuns {
+  take(): MethodRunCounts {
     const taken = { runs: this.#runs, hotKeys: [...(this.#keys?.values() ?? [])] };
     this.#runs = new Map();
     this.#keys?.clear();
@@ -56,7 +61,7 @@ export class MethodCounters {
   }
 
   #begin(type: string, name: string): TimedRuns {
-    const runs = noTimedRuns();
+    const runs = emptyTimedRuns();
     this.#runs.set(type, (this.#runs.get(type) ?? new Map<string, TimedRuns>()).set(name, runs));
     return runs;
   }

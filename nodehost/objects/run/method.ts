@@ -1,14 +1,14 @@
 /** The functions of a definition that run on an object, their arguments, and the result of a run. */
 import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { EffectError, Reply } from "../../../shared/objects/definition.js";
-import type { InsideMessage } from "../../../shared/objects/message.js";
+import type { EffectCallMessage } from "../../../shared/objects/message.js";
 import { type ArgumentSchema, checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
-import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.js";
-import type { Indexed } from "../state/data-changes.js";
+import { decodeValue, isPlain, type StateContainer } from "../../../shared/objects/value.js";
+import type { ObjectIndexValues } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
 import type { Provenance } from "../state/provenance.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 import { ALARM, type Completion, CompletionKind, type Effect, type Envelope, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
@@ -35,19 +35,22 @@ export interface Method {
 
 /** What a method runs for: either a call, which has no `kind`, or a task, which has no `caller`. */
 export type Invocation =
-  | (Pick<InsideMessage, "key" | "args" | "from"> & { readonly kind?: undefined; readonly caller?: string | undefined })
+  | (Pick<EffectCallMessage, "key" | "args" | "from"> & {
+      readonly kind?: undefined;
+      readonly caller?: string | undefined;
+    })
   | (Task & { readonly caller?: undefined });
 
 /** The object on which a method runs, and its shard. */
-export interface Subject {
+export interface MethodTarget {
   readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
   /** The object before the commands of this outcome. */
-  readonly stored?: Stored | undefined;
+  readonly stored?: StoredObject | undefined;
   /** The time at which the object has expired, while its overdue timers run. */
   readonly expiredMs?: number | undefined;
   /** Returns the object's state. May throw, because it can run the application's `initial` or `migrate`. */
-  state(definition: ObjectDefinition): Tree;
+  state(definition: ObjectDefinition): StateContainer;
   /** Returns the object's rows, after discarding the uncommitted changes of an earlier run. */
   rows(): RowDraft;
   /** Says why there is no capacity for effects of this size; undefined if there is. */
@@ -62,7 +65,7 @@ export interface RunResult {
   /** The size of the run's changes to collection rows; 0 if there are none to write. */
   rowBytes: number;
   /** The index values of the resulting state, if that state is written and its type has indexes. */
-  indexed: Indexed | undefined;
+  indexed: ObjectIndexValues | undefined;
   removed: boolean;
   /** `null` clears the alarm, `undefined` leaves it. */
   alarmMs: number | null | undefined;
@@ -118,7 +121,7 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
  * Returns `context.from` for a task: the type version under which the task was stored. Below feature level 4 tasks
  * store no version, so that of their object is used.
  */
-export function fromOf({ provenance }: Task, stored: Stored | undefined, current: number): number {
+export function storedVersionOfTask({ provenance }: Task, stored: StoredObject | undefined, current: number): number {
   return (provenance ?? stored)?.version || current;
 }
 

@@ -4,7 +4,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
-import type { CallSlices } from "../../../shared/scheduling/call-slices.js";
+import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import type { JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardCapacity, SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
@@ -15,11 +15,11 @@ import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { LEVEL_3, levelEntry } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
-import { FROZEN } from "../state/split.js";
+import { FROZEN_SHARD_RESULT } from "../state/split.js";
 import type { Budgets } from "./heap-budgets.js";
 
 /** Call options for the requests that a replica makes on its own behalf, and retries if they time out. */
-export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
+export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
 /** The default timeout of a call. */
 export const CALL_TIMEOUT_MS = 10_000;
@@ -81,7 +81,7 @@ export interface ReplicaPort {
   /** Starts a background snapshot that replaces the older snapshot and the log. Undefined without a disk. */
   compact?(): void;
   /** Shares out the host's CPU time among its shards, in time slices. Undefined without a host. */
-  readonly slices?: CallSlices;
+  readonly slices?: CallScheduler;
   /** Resolves when the next step of background work may run. Undefined without a host. */
   nextStep?(): Promise<void> | undefined;
   /**
@@ -123,9 +123,9 @@ export function splitError(shardId: ShardId): OpError {
 }
 
 /** Returns the state machine's result for a proposal, or an error if the entry was not applied. */
-export function appliedOf({ result, error }: RequestResult): Result | OpError {
+export function appliedResultOrError({ result, error }: RequestResult): Result | OpError {
   if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
-  if (result?.value === FROZEN.value) return frozenError();
+  if (result?.value === FROZEN_SHARD_RESULT.value) return frozenError();
   return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 
@@ -136,10 +136,10 @@ export function appliedOf({ result, error }: RequestResult): Result | OpError {
 export async function commit(
   replica: ReplicaPort,
   entry: Uint8Array,
-  timeoutMs = OWN_REQUEST.timeoutMs,
+  timeoutMs = INTERNAL_REQUEST_OPTIONS.timeoutMs,
 ): Promise<Result> {
   if (entry.length > SMALL_WRITE_BYTES && !replica.capacity.hasRoom(entry.length)) throw inFlightLimitError();
-  const result = appliedOf(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
+  const result = appliedResultOrError(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
   if (result instanceof OpError) throw result;
   return result;
 }
@@ -150,7 +150,7 @@ export function reachableLevel(replica: ReplicaPort): number {
 }
 
 /** Raises the shard's feature level as far as this host may. Throws DL_ERR_VERSION if that is below `level`. */
-export async function demandLevel(
+export async function ensureFeatureLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},
   level = LEVEL_3,

@@ -55,7 +55,7 @@ export function taskPauseMs(key: string, failures: number, random: RandomInts): 
 }
 
 /** The time of the attempt after a `RetryAfter`. It stays before `NEVER_MS`, which marks a stopped task. */
-export function namedRetryAt(now: number, ms: number, random: RandomInts): number {
+export function retryAfterDueMs(now: number, ms: number, random: RandomInts): number {
   const jitterMs = random.int(Math.floor(Math.min(ms * NAMED_JITTER.share, NAMED_JITTER.maxMs)) + 1);
   return Math.min(now + Math.ceil(ms) + jitterMs, NEVER_MS - 1);
 }

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeRowKey } from "../../../shared/objects/order.js";
-import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
+import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { Stored } from "../state/stored-object.js";
+import { StoredObject } from "../state/stored-object.js";
 import { RowDraft } from "./row-draft.js";
 
 const keyOf = (n: number): string => encodeRowKey(n, "key");
@@ -21,7 +21,7 @@ function draftOf(size: number) {
   const data = {
     row: (_: number, key: string) => rows.get(key),
     rowKeys(_: number, range: KeyRange, limit: number): string[] {
-      const keys = firstOf(order.within(range), limit);
+      const keys = takeFirstKeys(order.within(range), limit);
       work.keys += 1 + keys.length;
       return keys;
     },
@@ -32,7 +32,7 @@ function draftOf(size: number) {
     incarnation: 0,
     baseVersion: 0,
   };
-  const stored = new Stored({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs);
+  const stored = new StoredObject({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs);
   return { draft: new RowDraft(data, stored), rows, work };
 }
 

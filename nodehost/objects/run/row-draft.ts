@@ -3,11 +3,11 @@
  * share an outcome. The changes of the last command are tentative until `commit`.
  */
 
-import { justAfter, type KeyRange, lastKeyAfter } from "../../../shared/objects/order.js";
-import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
+import { advanceAppendCounter, justAfter, type KeyRange } from "../../../shared/objects/order.js";
+import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
-import { baseVersionOf, collectionOf, type Stored, valueOfRow, versionOfRow } from "../state/stored-object.js";
+import { baseVersionOf, collectionOf, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { KeyGaps } from "../table/key-gaps.js";
 
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
@@ -36,13 +36,13 @@ export type StoredRows = Pick<ShardData, "row" | "rowKeys">;
 
 export class RowDraft {
   readonly #data: StoredRows;
-  readonly #stored: Stored | undefined;
+  readonly #stored: StoredObject | undefined;
   readonly #pending = new Map<string, Pending>();
   #undo: (() => void)[] = [];
   #bytes = 0;
   #hasSetRows = false;
 
-  constructor(data: StoredRows, stored: Stored | undefined) {
+  constructor(data: StoredRows, stored: StoredObject | undefined) {
     this.#data = data;
     this.#stored = stored;
   }
@@ -53,7 +53,7 @@ export class RowDraft {
   }
 
   /** The stored object on whose rows the changes are overlaid. */
-  get stored(): Stored | undefined {
+  get stored(): StoredObject | undefined {
     return this.#stored;
   }
 
@@ -90,13 +90,16 @@ export class RowDraft {
       read: (rest: KeyRange) => this.#storedKeys(id, rest, Math.min(limit + 1, FIRST_PAGE_KEYS)),
       isHidden: (key: string) => pending.rows.get(key) === "",
     };
-    return firstOf(merged(pending.gaps.scan(source, range), pending.order.within(range), range.reverse), limit);
+    return takeFirstKeys(
+      mergeSortedKeys(pending.gaps.scan(source, range), pending.order.within(range), range.reverse),
+      limit,
+    );
   }
 
   /** Sets a row, or deletes it if the value is empty. Returns true if the row existed. */
   set(name: string, key: string, value: string): boolean {
     const head = this.head(name);
-    const last = value === "" ? head.last : lastKeyAfter(head.last, key);
+    const last = value === "" ? head.last : advanceAppendCounter(head.last, key);
     const existed = last === head.last && this.get(name, key) !== undefined;
     if (value === "" && !existed) return false;
     const pending = this.#pending.get(name) ?? this.#begin(name, head);

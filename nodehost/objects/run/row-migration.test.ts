@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
-import type { Operate } from "../../../shared/objects/operations.js";
+import type { CallShardOperation } from "../../../shared/objects/operations.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, decodeValue, defineObject, type ObjectRecord } from "../../objects.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { readStoredObjects, readStoredWork } from "../admin/backup.js";
+import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
 
 type Migrate = (value: unknown, from: number, key: string | number) => unknown;
 const noted: Migrate = (value, from, key) => `${value} from ${from} at ${key}`;
@@ -45,7 +45,7 @@ async function followed(shards: ObjectShards): Promise<unknown[]> {
   return rows.map(([, value]) => decodeValue(value));
 }
 
-function operateOf(shards: ObjectShards): Operate {
+function operateOf(shards: ObjectShards): CallShardOperation {
   return (shardId, name, argument) => shards.operate(shardId, name, argument);
 }
 
@@ -96,7 +96,7 @@ for (const times of [1, 4_000]) {
     async function* payload(): AsyncIterable<Uint8Array> {
       yield* chunks;
     }
-    const stored = (await all(readStoredObjects(payload, await readStoredWork(payload())))).flat();
+    const stored = (await all(readStoredObjects(payload, await readSnapshotInventory(payload())))).flat();
     for (const records of [await all(exportShard(operateOf(shards), 1, undefined)), stored]) {
       assert.equal(records.length > 1, times > 1, "a large collection has records of its own");
       const copy = new TestObjects([userOf(4)]);
@@ -122,7 +122,7 @@ test("an import checks the versions of rows, and a shard that would lose them re
   await objects.import([recordWith(null)]);
   assert.equal(await objects.object(userOf(2), "ann").first(), 1);
   const operate = operateOf(new ObjectShards([userOf(2)]));
-  const ignoring: Operate = async (shardId, name, argument) =>
+  const ignoring: CallShardOperation = async (shardId, name, argument) =>
     name === "stage" ? (undefined as never) : await operate(shardId, name, argument);
   for (const one of [operate, ignoring]) {
     const target = { shardOf: async () => 1, write: () => assert.fail(), operate: one };

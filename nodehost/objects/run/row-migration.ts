@@ -2,11 +2,11 @@
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
-import { isPromised } from "../../../shared/objects/schemas.js";
+import { detectThenable } from "../../../shared/objects/schemas.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
-import { levelNeeded } from "../../../shared/types/features.js";
+import { levelNeededMessage } from "../../../shared/types/features.js";
 import { Mistake } from "../state/draft-part.js";
-import type { Stored } from "../state/stored-object.js";
+import type { StoredObject } from "../state/stored-object.js";
 
 /** A decoded row, and the version that wrote it. */
 export interface OlderRow {
@@ -30,7 +30,7 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
   const migrate = from < definition.version ? definition.collections?.[name]?.migrate : undefined;
   const migrated: unknown = migrate === undefined ? value : migrate(value, from, key);
   if (migrated === undefined) throw new Mistake(`migrate returned undefined for ${row}: return the value, or null`);
-  if (isPromised(migrated)) throw new Mistake(`migrate returned a promise for ${row}, but must be synchronous`);
+  if (detectThenable(migrated)) throw new Mistake(`migrate returned a promise for ${row}, but must be synchronous`);
   const encoding = { exact: true, strict: true, draft: undefined };
   return new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(`the migrated ${row}`, encoding).value(migrated).finish();
 }
@@ -39,8 +39,9 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
  * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4 rows store
  * no version and are assumed to have their object's, so the old rows would then pass for converted ones.
  */
-export function checkKeepsRowVersions(stored: Stored | undefined, definition: ObjectDefinition): void {
+export function checkKeepsRowVersions(stored: StoredObject | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;
   const head = stored.refs?.collections.find(({ name, size }) => size > 0 && hasMigrate(definition, name));
-  if (head !== undefined) throw new Mistake(levelNeeded(`migrate of ${definition.name}.${head.name}`, "rowVersions"));
+  if (head !== undefined)
+    throw new Mistake(levelNeededMessage(`migrate of ${definition.name}.${head.name}`, "rowVersions"));
 }

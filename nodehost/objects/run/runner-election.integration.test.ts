@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 import { versionsEntry } from "../state/entry.js";
 
@@ -26,7 +26,7 @@ async function open() {
   const { world } = cluster;
   const shardId = shardOf("a");
   const call = async (name: string, host = 0, key = "a") =>
-    returnedBy(await world.until(objects.call(key, name, [], host)));
+    unwrapAnswer(await world.until(objects.call(key, name, [], host)));
   /** Restarts a host with this code, and makes it the leader. */
   const install = async (number: number, definition: ObjectDefinition): Promise<void> => {
     if (cluster.machine(number).host !== undefined) cluster.crash(number);

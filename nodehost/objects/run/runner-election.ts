@@ -18,10 +18,10 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { levelEntry, type Versions, versionsEntry } from "../state/entry.js";
-import { isInherited } from "../state/split.js";
+import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
 import { versionsOf } from "./declarations.js";
-import { commit, OWN_REQUEST, type ReplicaPort, reachableLevel } from "./replica-port.js";
+import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, reachableLevel } from "./replica-port.js";
 
 const ROUND_MS = 1_000;
 /**
@@ -37,7 +37,7 @@ const TIME_POLL_MS = 50;
  */
 const LINGER_MS = 2_000;
 /** The longest time that `withdraw` takes after the host's effects have ended. */
-export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
+export const WITHDRAW_MS = LINGER_MS + INTERNAL_REQUEST_OPTIONS.timeoutMs;
 
 export class RunnerElection {
   readonly #replica: ReplicaPort;
@@ -150,7 +150,7 @@ export class RunnerElection {
     // Ignore removed replicas. The announcement of a replica that was replaced during the rollout stays for as long as
     // an old replica leads.
     const others = [...announced.keys()].filter(
-      (id) => id !== replicaId && !isInherited(id) && !this.#replica.wasRemoved(id),
+      (id) => id !== replicaId && !isInheritedReplicaId(id) && !this.#replica.wasRemoved(id),
     );
     return others.length > 0 && others.every((id) => this.#standsInFor.includes(id));
   }
@@ -176,7 +176,7 @@ export class RunnerElection {
     const { machine, env } = this.#replica;
     const leader = this.#replica.leader();
     if (leader === undefined) return undefined;
-    if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(OWN_REQUEST);
+    if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(INTERNAL_REQUEST_OPTIONS);
     this.wakeJobs();
     if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
     const isWaiting = leader.leaderId === machine.replicaId && this.#awaited().length > 0;
@@ -198,12 +198,14 @@ export class RunnerElection {
 
   /** The replicas whose announcements the leader removes unless they are repeated. */
   #awaited(): number[] {
-    return [...new Set([...this.#preferred, ...[...this.#replica.machine.announced.keys()].filter(isInherited)])];
+    return [
+      ...new Set([...this.#preferred, ...[...this.#replica.machine.announced.keys()].filter(isInheritedReplicaId)]),
+    ];
   }
 
   async #forgetSilent(): Promise<void> {
     const { machine, env, shardId } = this.#replica;
-    await this.#replica.readPoint(OWN_REQUEST);
+    await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
     const before = this.#missed;
     this.#missed = new Map();
     for (const replicaId of this.#awaited()) {
@@ -212,7 +214,7 @@ export class RunnerElection {
       this.#missed.set(index, missed + 1);
       if (missed < MISSED_ROUNDS_MAX && !this.#replica.wasRemoved(replicaId)) continue;
       await commit(this.#replica, versionsEntry(replicaId, new Map()));
-      if (isInherited(replicaId)) continue;
+      if (isInheritedReplicaId(replicaId)) continue;
       env.logger.info(
         { shardId, replicaId },
         "a replica with other versions of the objects is silent, so the leader stops waiting for it",

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { format, inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { z } from "zod";
-import { exportShard, importRecords, type Operate } from "../../../shared/client/objects/transfer.js";
+import { type CallShardOperation, exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { type CommandContext, defineObject, isRefusal, Refusal } from "../../../shared/objects/define.js";
@@ -240,7 +240,7 @@ test("export and import keep dictionaries and holes, and version 0.2 gets neithe
   for (const level of [2, 3]) {
     const shards = new ObjectShards([Words]);
     shards.level = level;
-    const operate: Operate = (shardId, name, argument) => shards.operate(shardId, name, argument);
+    const operate: CallShardOperation = (shardId, name, argument) => shards.operate(shardId, name, argument);
     const write: Parameters<typeof importRecords>[1]["write"] = (shardId, records) => {
       assert.deepEqual(decodeValue(records[0]?.state ?? assert.fail()), PORTABLE, "what an old host reads");
       return operate(shardId, "import", { records, replace: true });

@@ -10,7 +10,7 @@ import { CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
 /** Ends one wait: it rejects with `code` if that is given, and resolves otherwise. */
 type End = (code?: ErrorCode) => void;
 
-export class Waits {
+export class WaitingCalls {
   readonly #env: ReplicaPort["env"];
   readonly #busyText: string;
   /** Keyed by the name of the awaited event. */

@@ -1,8 +1,8 @@
 /** Tells the developer about likely mistakes in a method, once per process, and also without a logger. */
 
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
-import { isUnread } from "../../../shared/env/fallback-logger.js";
-import { CallWarnings, callSiteOf, warnProcess, withPlace } from "../../../shared/objects/call-warnings.js";
+import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
+import { appendCallSite, CallWarnings, callSiteOf, emitProcessWarning } from "../../../shared/objects/call-warnings.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
 import type { Plain } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
@@ -93,8 +93,8 @@ export class RowWarnings {
   #warn({ method, name }: UsedCollection, mistake: string, callee: Callee): void {
     const text = `${method.what}: ${name}.${mistake}`;
     if (!this.#given.isNew(text)) return;
-    const warning = withPlace(text, callSiteOf(callee));
-    if (isUnread(this.#logger)) warnProcess(warning);
+    const warning = appendCallSite(text, callSiteOf(callee));
+    if (isDefaultLogger(this.#logger)) emitProcessWarning(warning);
     else this.#logger.warn({ method: method.what }, warning);
   }
 }

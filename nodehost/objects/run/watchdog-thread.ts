@@ -3,31 +3,31 @@ import { writeSync } from "node:fs";
 import { workerData } from "node:worker_threads";
 import { blameRunningEffect, exitMainThread } from "../../../shared/patches/interrupt.js";
 import { MarkerState } from "./crash-marker.js";
-import { CHECKS, FIELDS, Shared, type WatchdogData } from "./watchdog.js";
+import { CHECKS_PER_LIMIT, WATCHDOG_FIELD_COUNT, type WatchdogData, WatchdogField } from "./watchdog.js";
 
 const STDERR = 2;
 /** The code with which a shell reports SIGKILL. */
 const KILLED = 137;
 
 function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogData): void {
-  const fields = new Int32Array(memory, 0, FIELDS);
+  const fields = new Int32Array(memory, 0, WATCHDOG_FIELD_COUNT);
   let seen = 0;
   let runs = 0;
   let beats = 0;
-  while (Atomics.wait(fields, Shared.Closed, 0, limitMs / CHECKS) === "timed-out") {
+  while (Atomics.wait(fields, WatchdogField.Closed, 0, limitMs / CHECKS_PER_LIMIT) === "timed-out") {
     const before = beats;
-    beats = Atomics.load(fields, Shared.Beats);
+    beats = Atomics.load(fields, WatchdogField.Beats);
     const isBlocked = beats !== 0 && beats === before;
-    if (isBlocked && mayInterrupt && Atomics.load(fields, Shared.IsTask) === 0) blameRunningEffect();
-    const at = Atomics.load(fields, Shared.Running);
-    const now = Atomics.load(fields, Shared.Runs);
+    if (isBlocked && mayInterrupt && Atomics.load(fields, WatchdogField.IsTask) === 0) blameRunningEffect();
+    const at = Atomics.load(fields, WatchdogField.Running);
+    const now = Atomics.load(fields, WatchdogField.Runs);
     seen = at !== 0 && now === runs ? seen + 1 : 0;
     runs = now;
-    if (seen !== CHECKS) continue;
+    if (seen !== CHECKS_PER_LIMIT) continue;
     const names = new Uint8Array(memory);
     const name = Buffer.from(names.slice(at + 1, at + 1 + (names[at] ?? 0))).toString();
     try {
-      if (Atomics.load(fields, Shared.IsTask) === 1) writeSync(fd, Uint8Array.of(MarkerState.Hung), 0, 1, 0);
+      if (Atomics.load(fields, WatchdogField.IsTask) === 1) writeSync(fd, Uint8Array.of(MarkerState.Hung), 0, 1, 0);
       const what = `${name} has not returned for ${limitMs} ms`;
       const text = `drumline: ${what}. This process ends; other hosts take over, if there are any.\n`;
       writeSync(STDERR, text);

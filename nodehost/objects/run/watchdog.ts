@@ -14,10 +14,10 @@ import { checkInterrupts } from "../../../shared/patches/interrupt.js";
  * The indexes of the int32 fields in the shared memory. From the byte offset `NamesAt` on follow the method names: each
  * a byte for its length, then UTF-8.
  */
-export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
-export const FIELDS = Shared.NamesAt / 4;
+export const WatchdogField = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
+export const WATCHDOG_FIELD_COUNT = WatchdogField.NamesAt / 4;
 /** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
-export const CHECKS = 10;
+export const CHECKS_PER_LIMIT = 10;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
@@ -34,10 +34,10 @@ export class Watchdog {
   readonly #fd: number;
   readonly #limitMs: number;
   readonly #memory = new SharedArrayBuffer(MEMORY_BYTES);
-  readonly #fields = new Int32Array(this.#memory, 0, FIELDS);
+  readonly #fields = new Int32Array(this.#memory, 0, WATCHDOG_FIELD_COUNT);
   /** The offset of each method's name in the shared memory. */
   readonly #names = new Map<string, number>();
-  #end: number = Shared.NamesAt;
+  #end: number = WatchdogField.NamesAt;
   /** The offset of the name of the last task that ran in this iteration of the event loop, or 0. */
   #lastTask = 0;
   #worker: Worker | undefined;
@@ -49,9 +49,9 @@ export class Watchdog {
 
   begin(what: string, isTask = false): void {
     const name = this.#names.get(what) ?? this.#add(what);
-    this.#fields[Shared.Runs] = ((this.#fields[Shared.Runs] ?? 0) + 1) | 0;
-    this.#fields[Shared.IsTask] = isTask ? 1 : 0;
-    Atomics.store(this.#fields, Shared.Running, name);
+    this.#fields[WatchdogField.Runs] = ((this.#fields[WatchdogField.Runs] ?? 0) + 1) | 0;
+    this.#fields[WatchdogField.IsTask] = isTask ? 1 : 0;
+    Atomics.store(this.#fields, WatchdogField.Running, name);
     if (!isTask) return;
     // A task may start a chain of promises that never ends, so keep watching until the next iteration of the event
     // loop.
@@ -60,8 +60,8 @@ export class Watchdog {
   }
 
   end(): void {
-    this.#fields[Shared.IsTask] = 0;
-    Atomics.store(this.#fields, Shared.Running, this.#lastTask);
+    this.#fields[WatchdogField.IsTask] = 0;
+    Atomics.store(this.#fields, WatchdogField.Running, this.#lastTask);
   }
 
   readonly #afterTurn = (): void => {
@@ -71,17 +71,21 @@ export class Watchdog {
 
   /** Interval at which `beat` must be called while effects run. */
   get beatMs(): number {
-    return Math.ceil(this.#limitMs / CHECKS / 2);
+    return Math.ceil(this.#limitMs / CHECKS_PER_LIMIT / 2);
   }
 
   /** Signals that the event loop is running. With `false`, no further beats are expected. */
   beat(expectsMore: boolean): void {
-    Atomics.store(this.#fields, Shared.Beats, expectsMore ? ((this.#fields[Shared.Beats] ?? 0) % 2 ** 30) + 1 : 0);
+    Atomics.store(
+      this.#fields,
+      WatchdogField.Beats,
+      expectsMore ? ((this.#fields[WatchdogField.Beats] ?? 0) % 2 ** 30) + 1 : 0,
+    );
   }
 
   close(): void {
-    Atomics.store(this.#fields, Shared.Closed, 1);
-    Atomics.notify(this.#fields, Shared.Closed);
+    Atomics.store(this.#fields, WatchdogField.Closed, 1);
+    Atomics.notify(this.#fields, WatchdogField.Closed);
   }
 
   #add(what: string): number {

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { exportShard, importRecords } from "../../../shared/client/objects/transfer.js";
 import { defineObject } from "../../../shared/objects/define.js";
-import type { ObjectRecord, Operate } from "../../../shared/objects/operations.js";
+import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { readStoredObjects, readStoredWork } from "../admin/backup.js";
+import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
 import { TaskKind } from "../state/task.js";
-import { WorkIds } from "./work-ids.js";
+import { TaskIdGenerator } from "./work-ids.js";
 
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/;
 
@@ -64,12 +64,13 @@ const WAYS = { bill: 1, twice: 2, monthly: 3, alarm: 3, tell: 2, question: 2, ch
 
 async function exported(shards: ObjectShards): Promise<ObjectRecord[]> {
   const records: ObjectRecord[] = [];
-  for await (const record of exportShard(shards.operate.bind(shards) as Operate, 1, undefined)) records.push(record);
+  for await (const record of exportShard(shards.operate.bind(shards) as CallShardOperation, 1, undefined))
+    records.push(record);
   return records;
 }
 
 async function imported(shards: ObjectShards, records: readonly ObjectRecord[]): Promise<void> {
-  const operate = shards.operate.bind(shards) as Operate;
+  const operate = shards.operate.bind(shards) as CallShardOperation;
   const write = (shardId: number, page: never) => operate(shardId, "import", { records: page, replace: true });
   await importRecords(records, { operate, shardOf: async () => 1, write: write as never }, { replace: true });
 }
@@ -98,7 +99,8 @@ for (const [way, count] of Object.entries(WAYS)) {
         yield* snapshots[0];
       };
       const ofBackup: ObjectRecord[] = [];
-      for await (const batch of readStoredObjects(payload, await readStoredWork(payload()))) ofBackup.push(...batch);
+      for await (const batch of readStoredObjects(payload, await readSnapshotInventory(payload())))
+        ofBackup.push(...batch);
       assert.deepEqual(ofBackup, records);
     });
   }
@@ -127,7 +129,7 @@ test("the id of an effect is the same in every release", () => {
   const progress = { id: 7, dueMs: 0, failures: 0, error: "" };
   const provenance = { version: 1, seed: "seed" };
   const timer = { ...message, ...progress, kind: TaskKind.Timer, incarnation: 1, label: "x", provenance };
-  const ids = new WorkIds(timer, { uuid: () => assert.fail("a random id") });
+  const ids = new TaskIdGenerator(timer, { uuid: () => assert.fail("a random id") });
   assert.deepEqual(
     [ids.next("start", "charge"), ids.next("start", "charge")],
     ["478f88b0-98f7-40ed-9ddd-2e8a1f6a6442", "9ba35aae-b052-4909-b048-a21d758cc363"],

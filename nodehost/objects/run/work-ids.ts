@@ -10,7 +10,7 @@ import type { Random } from "../../../shared/env/env.js";
 import { TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
-export class WorkIds {
+export class TaskIdGenerator {
   readonly #task: Task | undefined;
   readonly #random: Pick<Random, "uuid">;
   /**

@@ -12,12 +12,12 @@ import { crc32, crc32OfWords, SHORT_CRC_BYTES } from "../../../shared/codec/crc3
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { tooLate } from "../../../shared/objects/deadline.js";
+import { deadlinePassedError } from "../../../shared/objects/deadline.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import type { AnsweredCall } from "./outcome.js";
-import { answerOfCall, type Binding, resultOf } from "./outcome.js";
+import { type AnswerBinding, answerOfCall, resultOf } from "./outcome.js";
 
 /** The interval at which expired answers are removed, measured on the shard's replicated clock. */
 export const SWEEP_MS = 10_000;
@@ -129,7 +129,7 @@ export class Answers {
   shortage(
     { type, key }: Pick<ObjectCall, "type" | "key">,
     id: CallId,
-    binding?: Binding,
+    binding?: AnswerBinding,
     budget: number = LIMITS.objectAnswersBytesMax,
   ): string | undefined {
     if (this.#bytes <= budget) return undefined;
@@ -243,7 +243,7 @@ export class Answers {
   }
 }
 
-export function bindingOf(call: ObjectCall, id: CallId, nowMs: number): Binding {
+export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): AnswerBinding {
   const isKeyed = id.number === 1 && id.latestMs - nowMs > KEYED_MS;
   return { caller: call.caller ?? "", fingerprint: fingerprintOf(call), isKeyed };
 }
@@ -301,7 +301,7 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
  * ahead looks the same, and its later calls go to any object. So the stored object counts only if there is no trace of
  * a second call.
  */
-export function readCalledKey(r: ValueReader): string | undefined {
+export function readSoleCalledKey(r: ValueReader): string | undefined {
   r.text();
   if (r.u8() !== 1) return undefined;
   const [_caller, object, confirmed, _latestMs, count] = [r.text(), r.text(), r.varint(), r.varint(), r.varint()];
@@ -314,7 +314,7 @@ const CLIENT_CHARS_MAX = 64;
 /** The stored answer of a call, or the reason why it must not run. Undefined if it has not run and still may. */
 export function storedResult(
   answers: Pick<Answers, "find">,
-  { id, binding }: { readonly id: CallId; readonly binding: Binding },
+  { id, binding }: { readonly id: CallId; readonly binding: AnswerBinding },
   what: string,
   now: number,
 ): ObjectAnswer | OpError | undefined {
@@ -325,7 +325,7 @@ export function storedResult(
     const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
     return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
   }
-  if (id.latestMs < now) return tooLate(what, id, now);
+  if (id.latestMs < now) return deadlinePassedError(what, id, now);
   return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
 }
 

@@ -18,7 +18,7 @@ import type { ObjectName } from "./expiry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
 import { type AppliedOutcome, type ApplyOutcome, StateChange } from "./outcome.js";
 import { latin1Of } from "./stored-object.js";
-import { isOfEffect, TaskKind } from "./task.js";
+import { isEffectOrResult, TaskKind } from "./task.js";
 import type { TaskChange } from "./task-changes.js";
 import type { Task } from "./task-store.js";
 
@@ -115,7 +115,7 @@ function importOne(
     return RecordResult.Written;
   }
   if (timerCount !== undefined && timerCount !== countTimers(state, outcome)) return RecordResult.Skipped;
-  const effects = keepsWork ? [] : tasks.ownedBy(incarnationOf(state, outcome)).filter(isOfEffect);
+  const effects = keepsWork ? [] : tasks.ownedBy(incarnationOf(state, outcome)).filter(isEffectOrResult);
   const dropsWork = effects.length > 0 || (!keepsWork && countAwaitedReplies(state, outcome) > 0);
   if (!(keepsWork ? update(state, outcome, write) : write(outcome))) return RecordResult.Skipped;
   for (const effect of effects.sort((a, b) => a.id - b.id)) givenUp.add(effect, failure);

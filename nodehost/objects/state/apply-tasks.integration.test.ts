@@ -5,14 +5,14 @@ import { test } from "node:test";
 import { inspectObject } from "../../../shared/client/objects/inspect.js";
 import { importRecords } from "../../../shared/client/objects/transfer.js";
 import { defineObject } from "../../../shared/objects/define.js";
-import type { ObjectRecord, Operate } from "../../../shared/objects/operations.js";
+import type { CallShardOperation, ObjectRecord } from "../../../shared/objects/operations.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { readStoredObjects, readStoredWork } from "../admin/backup.js";
+import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
 import { objectApp } from "../app.js";
 import { RowTable } from "../table/row-table.js";
 import { DiskMirror } from "./disk-mirror.js";
@@ -128,7 +128,7 @@ const Box = defineObject("box", {
 
 test("an operator sees the timers and effects of an object, and why they fail", async () => {
   const shards = new ObjectShards([Box]);
-  const operate: Operate = (...given) => shards.operate(...given);
+  const operate: CallShardOperation = (...given) => shards.operate(...given);
   await shards.call("a", "many", [0, 200]);
   await shards.call("a", "trouble");
   await shards.world.run(100);
@@ -163,7 +163,7 @@ test("exports of a shard and of its backup have all timers, which run after an i
   await shards.call("b", "trouble");
   await shards.world.run(100);
   const chunks = await shards.snapshot();
-  const taskChanges = await readStoredWork(Readable.from(chunks));
+  const taskChanges = await readSnapshotInventory(Readable.from(chunks));
   const stored = (await all(readStoredObjects(() => Readable.from(chunks), taskChanges))).flat();
   const first = new TestObjects([Box]);
   await first.import(stored);
@@ -176,7 +176,7 @@ test("exports of a shard and of its backup have all timers, which run after an i
   assert.deepEqual(second.keys(Box), ["b"]);
 
   const target = new ObjectShards([Box]);
-  const operate: Operate = (...given) => target.operate(...given);
+  const operate: CallShardOperation = (...given) => target.operate(...given);
   const load = (records: ObjectRecord[]) =>
     importRecords(records, {
       operate,

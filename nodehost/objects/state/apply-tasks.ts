@@ -14,7 +14,7 @@ import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import { type Provenance, seedOfOldTimer } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";
-import { baseVersionOf, type Stored } from "./stored-object.js";
+import { baseVersionOf, type StoredObject } from "./stored-object.js";
 import {
   ALARM,
   CANCELED,
@@ -30,10 +30,10 @@ import {
   unknownOutcome,
 } from "./task.js";
 import type { AttemptBatch, Claim, Report, Stall, TaskChange } from "./task-changes.js";
-import { bytesOf, type TaskResult, type TaskStore } from "./task-store.js";
+import { type TaskResult, type TaskStore, taskSizeBytes } from "./task-store.js";
 
 /** Limits the timers that one entry fires. All replicas must apply an entry alike, so these must never change. */
-export const FIRED = { timers: 512, bytes: 1024 * 1024 };
+export const FIRE_ENTRY_LIMITS = { timers: 512, bytes: 1024 * 1024 };
 
 const DROPPED_ASK: Completion = { kind: CompletionKind.Refused, code: DROPPED, value: encodeValue({}, "data") };
 const DROPPED_EFFECT = unknownOutcome(DROPPED, "an operator has dropped the effect");
@@ -68,10 +68,10 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
  * Derives the provenance (type version and id seed, see provenance.ts) for a task that was stored without one. The task
  * is assumed to have the version that its object had at the upgrade to feature level 4. Old messages get no seed.
  */
-export function oldProvenanceOf(
+export function deriveLegacyProvenance(
   task: NewTask,
   dueMs: number,
-  stored: Stored | undefined,
+  stored: StoredObject | undefined,
   written: Versions,
 ): Provenance {
   const version = stored === undefined ? (written.get(task.type) ?? 0) : baseVersionOf(stored);
@@ -138,16 +138,16 @@ export function receive(parts: TaskState, envelope: Envelope): void {
 }
 
 /** Turns the earliest due timers into tasks. */
-export function fire(parts: TaskState, timeMs: number): void {
+export function fireDueTimers(parts: TaskState, timeMs: number): void {
   let bytes = 0;
-  for (const timer of parts.data.timers.takeDue(timeMs, FIRED.timers)) {
+  for (const timer of parts.data.timers.takeDue(timeMs, FIRE_ENTRY_LIMITS.timers)) {
     const { type, key, name, args, provenance, incarnation, label, dueMs } = timer;
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
       parts.tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
     // Leave the label out of the size, or replaying existing logs would fire fewer timers than before.
-    bytes += bytesOf({ key, args });
-    if (bytes >= FIRED.bytes) return;
+    bytes += taskSizeBytes({ key, args });
+    if (bytes >= FIRE_ENTRY_LIMITS.bytes) return;
   }
 }
 

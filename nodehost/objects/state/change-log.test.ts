@@ -5,7 +5,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Shelf } from "../../../test/kit/shelves.js";
 import { RowTable } from "../table/row-table.js";
 import { CHANGES, ChangeLog, changeLogEntry, writeChangeLogHead } from "./change-log.js";
-import { ROW_KIND, Stored } from "./stored-object.js";
+import { ROW_KIND, StoredObject } from "./stored-object.js";
 
 const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
@@ -46,7 +46,7 @@ test("the entry, the head and the items have these bytes", () => {
     incarnation: 0,
     baseVersion: 0,
   };
-  log.addRemoval(new Stored({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs));
+  log.addRemoval(new StoredObject({ type: "t", key: "k", revision: 1, version: 1, size: 0 }, {}, refs));
   log.endEntry(Buffer.from("123456789"));
   const parts = ["01028008030405", "a6f2d0df0c", "0e", "0000000000", "020174016b00010163"];
   assert.equal(hexOf(writeChangeLogHead(new ValueWriter(), log.head()).finish()), parts.join(""));

@@ -16,14 +16,14 @@
  */
 import { crc32 } from "node:zlib";
 import { defined } from "../../../shared/assert.js";
-import { NONE } from "../../../shared/lazy-list.js";
-import { decodeNumber, encodeNumber, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
+import { EMPTY_LIST } from "../../../shared/lazy-list.js";
+import { decodeNumber, encodeNumber, NUMBER_CHARS, prefixRange } from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { readTexts, writeTexts } from "./data-changes.js";
+import { readStringList, writeStringList } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { type AppliedOutcome, StateChange } from "./outcome.js";
-import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
+import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 import { TaskKind } from "./task.js";
 import type { Task } from "./task-store.js";
 
@@ -50,7 +50,7 @@ export const ItemKind = {
   Timers: 6,
 } as const;
 
-type ObjectName = Pick<Stored, "type" | "key">;
+type ObjectName = Pick<StoredObject, "type" | "key">;
 
 export interface ChangeItem extends ObjectName {
   readonly kind: number;
@@ -116,14 +116,14 @@ export class ChangeLog {
   }
 
   /** Records an outcome that was applied. `before` is the object on which it ran. */
-  addOutcome(outcome: AppliedOutcome, before: Stored | undefined): void {
+  addOutcome(outcome: AppliedOutcome, before: StoredObject | undefined): void {
     const { stateChange, data, alarmMs, taskChanges } = outcome;
     if (stateChange === StateChange.Removed) {
       this.addRemoval(before);
       return;
     }
     if (stateChange !== StateChange.None) {
-      const collections = data?.collections ?? NONE;
+      const collections = data?.collections ?? EMPTY_LIST;
       if (data?.isReset === true) this.addRemoval(before);
       if (collections.length === 0) this.#add(ItemKind.State, outcome);
       for (const { name, isCleared, staged, rows } of collections) {
@@ -133,11 +133,11 @@ export class ChangeLog {
         this.#addKeys(ItemKind.Rows, outcome, name, keys);
       }
     }
-    const labels = taskChanges?.flatMap(({ kind, label }) => (kind === TaskKind.Effect ? [] : label)) ?? NONE;
+    const labels = taskChanges?.flatMap(({ kind, label }) => (kind === TaskKind.Effect ? [] : label)) ?? EMPTY_LIST;
     if (labels.length > 0 || alarmMs !== undefined) this.#addKeys(ItemKind.Timers, outcome, "", labels);
   }
 
-  addRemoval(stored: Stored | undefined): void {
+  addRemoval(stored: StoredObject | undefined): void {
     const names = stored?.refs?.collections.map(({ name }) => name);
     if (stored !== undefined) this.#add(ItemKind.Reset, stored, "", names);
   }
@@ -185,7 +185,7 @@ export class ChangeLog {
 
   #segmentAt(offset: number): { readonly r: ValueReader; readonly start: number } {
     if (offset >= this.#tailStart) return { r: new ValueReader(this.#tail.since(0)), start: this.#tailStart };
-    const [found] = this.#rows.keys(CHANGES, under(this.keyStart, { from: encodeNumber(offset + 1) }), 1);
+    const [found] = this.#rows.keys(CHANGES, prefixRange(this.keyStart, { from: encodeNumber(offset + 1) }), 1);
     const key = defined(found, "the key of a segment of the change log");
     const bytes = bytesOfRow(defined(this.#rows.get(CHANGES, key), "a segment of the change log"));
     return { r: new ValueReader(bytes), start: decodeNumber(key, this.keyStart.length) - bytes.length };
@@ -199,12 +199,12 @@ export class ChangeLog {
     }
   }
 
-  #add(kind: number, { type, key }: ObjectName, name = "", keys: readonly string[] = NONE): void {
+  #add(kind: number, { type, key }: ObjectName, name = "", keys: readonly string[] = EMPTY_LIST): void {
     const tail = this.#tail;
     if (!this.#isInEntry) writeChecksum(tail.u8(ItemKind.Checksum), this.checksum);
     this.#isInEntry = true;
     tail.u8(kind).text(type).text(key);
-    if (kind !== ItemKind.State) writeTexts(tail.text(name), keys);
+    if (kind !== ItemKind.State) writeStringList(tail.text(name), keys);
     if (tail.length < Math.min(SEGMENT.bytesMax, SEGMENT.shareOfBound * this.bytesMax)) return;
     this.#rows.set(
       CHANGES,
@@ -220,7 +220,7 @@ export class ChangeLog {
   #trim(): void {
     const keptFrom = this.end - this.bytesMax;
     if (keptFrom <= this.start) return;
-    const range = under(this.keyStart, { from: encodeNumber(this.start + 1), to: encodeNumber(keptFrom) });
+    const range = prefixRange(this.keyStart, { from: encodeNumber(this.start + 1), to: encodeNumber(keptFrom) });
     for (const key of this.#rows.keys(CHANGES, range, SEGMENT.trimmedAtOnce)) {
       this.#rows.delete(CHANGES, key);
       this.start = decodeNumber(key, this.keyStart.length);
@@ -244,7 +244,14 @@ function readItem(r: ValueReader, start: number): ChangeItem | undefined {
   if (kind === ItemKind.Checksum) return void readChecksum(r);
   const [type, key] = [r.text(), r.text()];
   const name = kind === ItemKind.State ? "" : r.text();
-  return { kind, type, key, name, keys: kind === ItemKind.State ? NONE : readTexts(r), end: start + r.offset };
+  return {
+    kind,
+    type,
+    key,
+    name,
+    keys: kind === ItemKind.State ? EMPTY_LIST : readStringList(r),
+    end: start + r.offset,
+  };
 }
 
 export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {

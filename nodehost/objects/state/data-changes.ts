@@ -36,7 +36,7 @@ export interface CollectionChange {
 }
 
 /** The indexes of one version of a type. */
-export interface Declaration {
+export interface IndexDeclaration {
   readonly version: number;
   /** The index names, sorted. */
   readonly names: readonly string[];
@@ -47,25 +47,25 @@ export interface Declaration {
 }
 
 /** An index declaration, with a checksum of the source code of each index function. */
-export interface Declare extends Declaration {
+export interface IndexDeclareEntry extends IndexDeclaration {
   readonly type: string;
   readonly checksums: readonly number[];
 }
 
 /** Replaces an index value that could not be calculated, and is followed by the reason. It sorts before all values. */
-export const LEFT_OUT = "!";
+export const INDEX_FAILURE_MARKER = "!";
 
 export interface IndexPage {
   readonly type: string;
   /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
   readonly starts: readonly string[];
   /** The key range by which this page advances the index build. Absent if the build has already passed its objects. */
-  readonly step?: Pick<Fill, "from" | "next"> | undefined;
-  readonly objects: readonly Omit<FilledObject, "error">[];
+  readonly step?: Pick<IndexBuildPage, "from" | "next"> | undefined;
+  readonly objects: readonly Omit<IndexBuildObject, "error">[];
 }
 
 /** The index values of one object, in the order of `names`. */
-export interface Indexed extends Declaration {
+export interface ObjectIndexValues extends IndexDeclaration {
   readonly values: readonly string[];
 }
 
@@ -78,10 +78,10 @@ export interface DataChanges {
    */
   readonly keepsIncarnation?: boolean;
   readonly collections: readonly CollectionChange[];
-  readonly indexed: Indexed | undefined;
+  readonly indexed: ObjectIndexValues | undefined;
 }
 
-export interface FilledObject {
+export interface IndexBuildObject {
   readonly key: string;
   readonly revision: number;
   /** The reason why the index values could not be calculated, or "" if they could. */
@@ -89,15 +89,15 @@ export interface FilledObject {
   readonly values: readonly string[];
 }
 
-export interface Fill extends Declaration {
+export interface IndexBuildPage extends IndexDeclaration {
   readonly type: string;
   readonly id: number;
   readonly from: string;
   readonly next: string;
-  readonly objects: readonly FilledObject[];
+  readonly objects: readonly IndexBuildObject[];
 }
 
-export interface Stage {
+export interface StagedRowsPart {
   readonly timeMs: number;
   readonly id: string;
   readonly part: number;
@@ -149,30 +149,36 @@ function readRow(r: ValueReader): RowChange {
   return [r.text(), r.latin1()];
 }
 
-export function writeTexts(w: ValueWriter, texts: readonly string[]): ValueWriter {
+export function writeStringList(w: ValueWriter, texts: readonly string[]): ValueWriter {
   w.varint(texts.length);
   for (const text of texts) w.text(text);
   return w;
 }
 
-export function readTexts(r: ValueReader): string[] {
+export function readStringList(r: ValueReader): string[] {
   return r.items(() => r.text());
 }
 
-export function fillEntry({ type, version, names, id, from, next, objects }: Fill): Uint8Array {
-  const w = writeTexts(beginEntry(EntryKind.Fill).text(type).varint(version), names);
+export function indexBuildEntry({ type, version, names, id, from, next, objects }: IndexBuildPage): Uint8Array {
+  const w = writeStringList(beginEntry(EntryKind.Fill).text(type).varint(version), names);
   w.varint(id).text(from).text(next).varint(objects.length);
-  for (const { key, revision, error, values } of objects) writeTexts(w.text(key).varint(revision).text(error), values);
+  for (const { key, revision, error, values } of objects)
+    writeStringList(w.text(key).varint(revision).text(error), values);
   return w.finish();
 }
 
-export function readFill(r: ValueReader): Fill {
-  const head = { type: r.text(), version: r.varint(), names: readTexts(r), id: r.varint(), from: r.text() };
-  const object = (): FilledObject => ({ key: r.text(), revision: r.varint(), error: r.text(), values: readTexts(r) });
+export function readIndexBuildPage(r: ValueReader): IndexBuildPage {
+  const head = { type: r.text(), version: r.varint(), names: readStringList(r), id: r.varint(), from: r.text() };
+  const object = (): IndexBuildObject => ({
+    key: r.text(),
+    revision: r.varint(),
+    error: r.text(),
+    values: readStringList(r),
+  });
   return { ...head, next: r.text(), objects: r.items(object) };
 }
 
-export function declareEntry({ type, version, names, versions, checksums }: Declare): Uint8Array {
+export function declareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
   const w = beginEntry(EntryKind.Declare).text(type).varint(version).varint(names.length);
   for (const [at, name] of names.entries())
     w.text(name)
@@ -181,7 +187,7 @@ export function declareEntry({ type, version, names, versions, checksums }: Decl
   return w.finish();
 }
 
-export function readDeclare(r: ValueReader): Declare {
+export function readDeclare(r: ValueReader): IndexDeclareEntry {
   const [type, version] = [r.text(), r.varint()];
   const indexes = r.items(() => ({ name: r.text(), own: r.varint(), checksum: r.varint() }));
   const [names, versions] = [indexes.map(({ name }) => name), indexes.map(({ own }) => own)];
@@ -189,21 +195,21 @@ export function readDeclare(r: ValueReader): Declare {
 }
 
 export function indexPageEntry({ type, starts, step, objects }: IndexPage): Uint8Array {
-  const w = writeTexts(beginEntry(EntryKind.IndexPage).text(type), starts).u8(Number(step !== undefined));
+  const w = writeStringList(beginEntry(EntryKind.IndexPage).text(type), starts).u8(Number(step !== undefined));
   if (step !== undefined) w.text(step.from).text(step.next);
   w.varint(objects.length);
-  for (const { key, revision, values } of objects) writeTexts(w.text(key).varint(revision), values);
+  for (const { key, revision, values } of objects) writeStringList(w.text(key).varint(revision), values);
   return w.finish();
 }
 
 export function readIndexPage(r: ValueReader): IndexPage {
-  const [type, starts] = [r.text(), readTexts(r)];
+  const [type, starts] = [r.text(), readStringList(r)];
   const step = r.u8() === 1 ? { from: r.text(), next: r.text() } : undefined;
   return {
     type,
     starts,
     step,
-    objects: r.items(() => ({ key: r.text(), revision: r.varint(), values: readTexts(r) })),
+    objects: r.items(() => ({ key: r.text(), revision: r.varint(), values: readStringList(r) })),
   };
 }
 
@@ -211,14 +217,14 @@ export function recountEntry(type: string): Uint8Array {
   return beginEntry(EntryKind.Recount).text(type).finish();
 }
 
-export function stageEntry({ timeMs, id, part, rows }: Stage): Uint8Array {
+export function stageEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
   return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
 }
 
-export function readStage(r: ValueReader): Stage {
+export function readStage(r: ValueReader): StagedRowsPart {
   return { timeMs: r.varint(), id: r.text(), part: r.varint(), rows: r.items(readRow) };
 }
 
 export function sweepEntry(stagedIds: readonly string[]): Uint8Array {
-  return writeTexts(beginEntry(EntryKind.Sweep), stagedIds).finish();
+  return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();
 }

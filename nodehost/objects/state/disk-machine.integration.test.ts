@@ -12,7 +12,7 @@ import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually } from "../../../test/kit/wait.js";
-import { lmdbOptions, walkLmdb } from "../../lmdb/index.js";
+import { lmdbOptions, verifyLmdbInChildProcess } from "../../lmdb/index.js";
 import { collection, defineObject } from "../../objects.js";
 import { DiskStore } from "../table/disk-store.js";
 import { NameReader, Records } from "../table/records.js";
@@ -169,7 +169,7 @@ test("a damaged page of a table is an error after a crash, and does not crash th
   writeFileSync(join(directory, "in-use"), "");
   const file = join(directory, "data.mdb");
   const sound = readFileSync(file);
-  await walkLmdb(directory);
+  await verifyLmdbInChildProcess(directory);
   const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
   const keys = [...db.getKeys()];
   await db.close();

@@ -29,9 +29,16 @@ import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { prefetchEntries } from "./entry-prefetch.js";
 import { ShardMachine } from "./machine.js";
-import type { BulkParts, MachineOptions, MachineView } from "./snapshot.js";
+import type { BulkSnapshotReaders, MachineOptions, SnapshotStateView } from "./snapshot.js";
 import { isRetired } from "./split.js";
-import { encodedObjectReader, hashOfObject, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored-object.js";
+import {
+  encodedObjectReader,
+  hashOfObject,
+  latin1Of,
+  objectKind,
+  ROW_KIND,
+  type StoredObject,
+} from "./stored-object.js";
 
 /**
  * Thresholds for `#fullness`. At `writes` the changes are committed to disk. At `waits`, applying further entries waits
@@ -54,7 +61,7 @@ export interface DiskOptions extends MachineOptions {
 
 interface Opened {
   readonly disk: DiskStore;
-  readonly tables: { readonly objects: DiskTable<Stored>; readonly rows: DiskTable<string> };
+  readonly tables: { readonly objects: DiskTable<StoredObject>; readonly rows: DiskTable<string> };
   readonly mirror: DiskMirror;
 }
 
@@ -208,7 +215,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return answer;
   }
 
-  override prepareSnapshot(): MachineView {
+  override prepareSnapshot(): SnapshotStateView {
     const view = super.prepareSnapshot();
     this.#openViews += 1;
     return view;
@@ -325,7 +332,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 }
 
-function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkParts, "objectFrame" | "row"> {
+function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkSnapshotReaders, "objectFrame" | "row"> {
   const readObject = encodedObjectReader();
   return {
     objectFrame: (bytes, start, end) =>

@@ -8,7 +8,7 @@ import type { Table } from "../table/port.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { writeGivenUp } from "./given-up.js";
 import { writeSent } from "./outbox.js";
-import { type SmallParts, versionOf, writeHead } from "./snapshot.js";
+import { type InMemoryState, versionOf, writeHead } from "./snapshot.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 
@@ -20,14 +20,14 @@ export class DiskMirror {
   readonly #table: Table<string>;
   readonly #writer = new ValueWriter();
   /** The parts as they were last written to the table, or loaded from it. */
-  #copied: SmallParts | undefined;
+  #copied: InMemoryState | undefined;
 
   constructor(table: Table<string>) {
     this.#table = table;
   }
 
   /** Yields the mirror as a snapshot without objects and rows. `initial` is used if the table is empty. */
-  async *snapshot(initial: SmallParts): AsyncGenerator<Uint8Array> {
+  async *snapshot(initial: InMemoryState): AsyncGenerator<Uint8Array> {
     if (this.#table.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
     for (const prefix of PREFIXES) {
       for (const key of this.#table.keys(prefix, {}, Number.POSITIVE_INFINITY)) {
@@ -37,11 +37,11 @@ export class DiskMirror {
   }
 
   /** Records that the state machine has loaded these parts from the mirror, so that only later changes are written. */
-  adopt(parts: SmallParts): void {
+  adopt(parts: InMemoryState): void {
     this.#copied = parts;
   }
 
-  update(parts: SmallParts): void {
+  update(parts: InMemoryState): void {
     const { tasks = [], sent = [], givenUp = [] } = this.#copied ?? {};
     this.#table.set("head", "", this.#frame(writeHead, { ...parts, ...NONE }));
     this.#updateClients(parts);
@@ -51,7 +51,7 @@ export class DiskMirror {
     this.#copied = parts;
   }
 
-  #updateClients(parts: SmallParts): void {
+  #updateClients(parts: InMemoryState): void {
     const version = versionOf({ ...parts, ...NONE });
     const hasSameForm = this.#copied?.level === parts.level;
     const gone = new Map(this.#copied?.answers.map((client) => [keyOf(client), client]));

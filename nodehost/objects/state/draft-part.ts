@@ -4,7 +4,13 @@
  */
 import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
-import { isDictionary, isIndex, type Plain, placeOf, type Tree } from "../../../shared/objects/value-kinds.js";
+import {
+  formatPropertyPath,
+  isDictionary,
+  isIndex,
+  type Plain,
+  type StateContainer,
+} from "../../../shared/objects/value-kinds.js";
 
 /**
  * An error about a misuse of the object API. Drumline wrote its message, not the application, so the message may be
@@ -12,11 +18,11 @@ import { isDictionary, isIndex, type Plain, placeOf, type Tree } from "../../../
  */
 export class Mistake extends TypeError {}
 
-export interface PartOwner {
+export interface DraftNodeOwner {
   /** Throws if the part may not be changed now. */
-  checkWrite(part: Part, key: string | symbol | undefined): void;
+  checkWrite(part: DraftNode, key: string | symbol | undefined): void;
   /** Returns the proxy or copy that the command gets for an object that it reads from `parent`. */
-  shown(value: object, parent: Part, key: string): unknown;
+  shown(value: object, parent: DraftNode, key: string): unknown;
   /** Called when the command puts this value into the state. */
   put(value: unknown): void;
 }
@@ -35,36 +41,36 @@ const PRINTED = {
   note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },
   [inspect.custom]: {
     configurable: true,
-    value(this: Tree): Tree {
+    value(this: StateContainer): StateContainer {
       return Array.isArray(this) ? Object.assign(new Array(this.length), this) : shallowCopy(this);
     },
   },
 };
 /** The targets of all proxies. No trap reads or changes them. */
-const OBJECT_TARGET: Tree = Object.defineProperties({}, PRINTED);
-const ARRAY_TARGET: Tree = Object.defineProperties([], PRINTED);
+const OBJECT_TARGET: StateContainer = Object.defineProperties({}, PRINTED);
+const ARRAY_TARGET: StateContainer = Object.defineProperties([], PRINTED);
 
 export function shallowCopy(object: Plain): Plain {
   return isDictionary(object) ? Object.assign(Object.create(null), object) : { ...object };
 }
 
-export class Part implements ProxyHandler<Tree> {
-  readonly original: Tree;
-  readonly proxy: Tree;
+export class DraftNode implements ProxyHandler<StateContainer> {
+  readonly original: StateContainer;
+  readonly proxy: StateContainer;
   /** A shallow copy of `original`, made before the first change. Unchanged values are shared with `original`. */
-  copy: Tree | undefined;
+  copy: StateContainer | undefined;
   /** Keys whose values the command has read, and so may have modified in place. */
   read: Set<string> | undefined;
   /** Keys of an object that the command has deleted, even if it has set them again. */
   deleted: Set<unknown> | undefined;
   /** True if an array was given a property that is not an element, even if that was deleted again. */
   hasNamedProperty = false;
-  readonly #owner: PartOwner;
+  readonly #owner: DraftNodeOwner;
   /** The parent and key through which the command first reached this part, for the path in error messages. */
-  readonly #parent: Part | undefined;
+  readonly #parent: DraftNode | undefined;
   readonly #key: string;
 
-  constructor(owner: PartOwner, original: Tree, parent: Part | undefined, key: string) {
+  constructor(owner: DraftNodeOwner, original: StateContainer, parent: DraftNode | undefined, key: string) {
     this.#owner = owner;
     this.#parent = parent;
     this.#key = key;
@@ -72,13 +78,13 @@ export class Part implements ProxyHandler<Tree> {
     this.proxy = new Proxy(Array.isArray(original) ? ARRAY_TARGET : OBJECT_TARGET, this);
   }
 
-  get content(): Tree {
+  get content(): StateContainer {
     return this.copy ?? this.original;
   }
 
   /** Returns the path of this part within the state, or the path of one of its properties, for error messages. */
   placeOf(key: string | symbol | undefined): string {
-    return `state${placeOf(this.#keysTo(key))}`;
+    return `state${formatPropertyPath(this.#keysTo(key))}`;
   }
 
   #keysTo(key: string | symbol | undefined): unknown[] {
@@ -87,13 +93,13 @@ export class Part implements ProxyHandler<Tree> {
     return [...keys, Array.isArray(this.original) && typeof key === "string" && isIndex(key) ? Number(key) : key];
   }
 
-  #changed(key: string | symbol | undefined): Tree {
+  #changed(key: string | symbol | undefined): StateContainer {
     this.#owner.checkWrite(this, key);
     this.copy ??= Array.isArray(this.original) ? this.original.slice() : shallowCopy(this.original);
     return this.copy;
   }
 
-  get(_: Tree, key: string | symbol): unknown {
+  get(_: StateContainer, key: string | symbol): unknown {
     const from = this.copy ?? this.original;
     const value = (from as Record<string | symbol, unknown>)[key];
     if (typeof value === "function" && Array.isArray(from)) return this.#fastArrayMethod(key) ?? value;
@@ -122,7 +128,7 @@ export class Part implements ProxyHandler<Tree> {
     };
   }
 
-  set(_: Tree, key: string | symbol, value: unknown, receiver: unknown): boolean {
+  set(_: StateContainer, key: string | symbol, value: unknown, receiver: unknown): boolean {
     // The write targets another object: one that inherits from this proxy, or an application's proxy around it.
     if (receiver !== this.proxy) return Reflect.set(Object.create(null), key, value, receiver);
     return this.#assign(key, value);
@@ -146,7 +152,7 @@ export class Part implements ProxyHandler<Tree> {
     return true;
   }
 
-  deleteProperty(_: Tree, key: string | symbol): boolean {
+  deleteProperty(_: StateContainer, key: string | symbol): boolean {
     const copy = this.#changed(key);
     if (!Array.isArray(copy)) {
       this.deleted ??= new Set();
@@ -155,7 +161,7 @@ export class Part implements ProxyHandler<Tree> {
     return Reflect.deleteProperty(copy, key);
   }
 
-  has(_: Tree, key: string | symbol): boolean {
+  has(_: StateContainer, key: string | symbol): boolean {
     return key !== "__proto__" && Reflect.has(this.content, key);
   }
 
@@ -163,14 +169,14 @@ export class Part implements ProxyHandler<Tree> {
     return Reflect.ownKeys(this.content);
   }
 
-  getOwnPropertyDescriptor(target: Tree, key: string | symbol): PropertyDescriptor | undefined {
+  getOwnPropertyDescriptor(target: StateContainer, key: string | symbol): PropertyDescriptor | undefined {
     const found = Reflect.getOwnPropertyDescriptor(this.content, key);
     if (found !== undefined) found.value = this.get(target, key);
     return found;
   }
 
   /** Accepts only a property definition that is equivalent to an assignment, and throws for any other. */
-  defineProperty(_: Tree, key: string | symbol, property: PropertyDescriptor): boolean {
+  defineProperty(_: StateContainer, key: string | symbol, property: PropertyDescriptor): boolean {
     const exists = Object.hasOwn(this.content, key);
     const { writable = exists, enumerable = exists, configurable = exists } = property;
     if ("value" in property && writable && enumerable && configurable) return this.#assign(key, property.value);

@@ -15,21 +15,21 @@
  * objects, only proxies and copies.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { NONE } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST } from "../../../shared/lazy-list.js";
 import {
   decodeValue,
   EXACT,
   encodeWith,
-  isExactAt,
   isPlain,
   mayHoldDate,
   type Plain,
-  type Tree,
+  type StateContainer,
+  supportsExactValues,
   ValueReader,
   ValueWriter,
 } from "../../../shared/objects/value.js";
 import { datesIn, millisecondsOf } from "../../../shared/objects/value-kinds.js";
-import { Mistake, Part, type PartOwner, shallowCopy } from "./draft-part.js";
+import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-part.js";
 import { FIRST_LEVEL } from "./entry.js";
 
 export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
@@ -49,31 +49,31 @@ interface Copy {
 interface ReadDate {
   readonly date: Date;
   readonly timeMs: number;
-  readonly parent: Part;
+  readonly parent: DraftNode;
   readonly key: string;
 }
 
-export class Draft implements PartOwner {
+export class Draft implements DraftNodeOwner {
   /** All parts except the root that the command has accessed, keyed both by their originals and by their proxies. */
-  #parts: Map<unknown, Part> | undefined;
+  #parts: Map<unknown, DraftNode> | undefined;
   /** The copies of Maps, Sets, Dates and Uint8Arrays that the command has received, keyed by their originals. */
   #copies: Map<object, Copy> | undefined;
   /** The Dates that `checkDates` verifies. Used only by a read-only draft. */
   #dates: ReadDate[] | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
-  readonly #root: Part;
+  readonly #root: DraftNode;
   /** The error message for an attempt to change the draft. Undefined while the draft is writable. */
   #closed: string | undefined;
   #isRemoved = false;
 
   /** With `writable` false every change throws a TypeError that names the `reader`. */
-  constructor(state: Tree, writable: boolean, reader = "a query") {
+  constructor(state: StateContainer, writable: boolean, reader = "a query") {
     this.#closed = writable ? undefined : `${reader} cannot change the state`;
-    this.#root = new Part(this, state, undefined, "");
+    this.#root = new DraftNode(this, state, undefined, "");
   }
 
-  get state(): Tree {
+  get state(): StateContainer {
     return this.#root.proxy;
   }
 
@@ -92,7 +92,7 @@ export class Draft implements PartOwner {
    * `level` is the shard's feature level.
    */
   changes(writer: ValueWriter, what = "state", level = FIRST_LEVEL): Uint8Array | undefined {
-    writer.begin(what, { exact: isExactAt(level), strict: true, draft: this }, level);
+    writer.begin(what, { exact: supportsExactValues(level), strict: true, draft: this }, level);
     return this.#write(writer, this.#root) ? writer.take() : undefined;
   }
 
@@ -113,17 +113,17 @@ export class Draft implements PartOwner {
     if (this.#closed !== undefined) throw new TypeError(this.#closed);
   }
 
-  checkWrite(part: Part, key: string | symbol | undefined): void {
+  checkWrite(part: DraftNode, key: string | symbol | undefined): void {
     if (this.#closed !== undefined) throw new TypeError(`${this.#closed} (${part.placeOf(key)})`);
     if (this.#isRemoved) throw new Mistake(`${part.placeOf(key)} is changed after remove(): call remove() last`);
   }
 
-  shown(value: object, parent: Part, key: string): unknown {
+  shown(value: object, parent: DraftNode, key: string): unknown {
     if (this.#fresh?.has(value) === true || value === this.#root.proxy) return value;
     const known = this.#parts?.get(value);
     if (known !== undefined) return known.proxy;
     if (Array.isArray(value) || isPlain(value)) {
-      const part = new Part(this, value, parent, key);
+      const part = new DraftNode(this, value, parent, key);
       this.#parts ??= new Map();
       this.#parts.set(value, part).set(part.proxy, part);
       return part.proxy;
@@ -134,7 +134,7 @@ export class Draft implements PartOwner {
       const before = encodeWith(value, "state", EXACT);
       copy = { value: decodeValue(before) as object, before };
       this.#copies.set(value, copy);
-      for (const date of this.#closed !== undefined && mayHoldDate(before) ? datesIn(copy.value) : NONE) {
+      for (const date of this.#closed !== undefined && mayHoldDate(before) ? datesIn(copy.value) : EMPTY_LIST) {
         this.#dates ??= [];
         this.#dates.push({ date, timeMs: millisecondsOf(date), parent, key });
       }
@@ -175,7 +175,7 @@ export class Draft implements PartOwner {
   }
 
   /** Writes the changes of a part. Returns false, and writes nothing, if there are none. */
-  #write(writer: ValueWriter, part: Part): boolean {
+  #write(writer: ValueWriter, part: DraftNode): boolean {
     const { original, copy, read } = part;
     const start = writer.length;
     if (part.hasNamedProperty) writer.checkWhole(part.content);
@@ -295,7 +295,7 @@ export class Draft implements PartOwner {
 }
 
 /** Returns the next state. Throws MalformedError, for example if the changes do not fit the state. */
-export function applyChanges(state: Tree, bytes: Uint8Array): Tree {
+export function applyChanges(state: StateContainer, bytes: Uint8Array): StateContainer {
   const reader = new ValueReader(bytes);
   const next = readChanges(state, reader);
   reader.end();
@@ -303,7 +303,7 @@ export function applyChanges(state: Tree, bytes: Uint8Array): Tree {
 }
 
 /** Like `applyChanges`, but reads the changes from where the reader is. */
-export function readChanges(tree: unknown, reader: ValueReader): Tree {
+export function readChanges(tree: unknown, reader: ValueReader): StateContainer {
   if (Array.isArray(tree)) return changedArray(tree, reader);
   if (!isPlain(tree)) throw new MalformedError("changes of a value that has no parts");
   const next = shallowCopy(tree);

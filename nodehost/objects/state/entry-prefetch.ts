@@ -9,7 +9,7 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { SmEntry } from "../../rsm/state-machine.js";
-import { FIRED } from "./apply-tasks.js";
+import { FIRE_ENTRY_LIMITS } from "./apply-tasks.js";
 import { readIndexPage } from "./data-changes.js";
 import { EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
 import { readSent, readSentEnvelope } from "./outbox.js";
@@ -102,7 +102,7 @@ class EntryPrefetch {
 
   #dueTimers(timeMs: number): void {
     const { rows } = this.#data.tables;
-    for (const due of rows.keys("due", { to: encodeNumber(timeMs + 1) }, FIRED.timers)) {
+    for (const due of rows.keys("due", { to: encodeNumber(timeMs + 1) }, FIRE_ENTRY_LIMITS.timers)) {
       const key = due.slice(NUMBER_CHARS);
       this.#row(TIMERS, key);
       this.#later.push(() => this.#object(readTimer(key, rows.get(TIMERS, key) ?? "")));

@@ -42,9 +42,9 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { FEATURES } from "../../../shared/types/features.js";
-import { type Hold, writeHold } from "./holds.js";
+import { type BackupHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
-import { isBare, writeEnvelope } from "./task.js";
+import { isLegacyMessage, writeEnvelope } from "./task.js";
 import type { TaskResult } from "./task-store.js";
 
 const VERSION = 1;
@@ -123,7 +123,7 @@ export function readKind(r: ValueReader): number {
 }
 
 export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
-  const isPlain = messages.every(isBare);
+  const isPlain = messages.every(isLegacyMessage);
   const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
   w.varint(fromShardId).varint(messages.length);
   for (const message of messages) {
@@ -153,7 +153,7 @@ export function readLevel(r: ValueReader): number {
   return level;
 }
 
-export function holdEntry(hold: Hold): Uint8Array {
+export function holdEntry(hold: BackupHold): Uint8Array {
   return writeHold(beginEntry(EntryKind.Hold), hold).finish();
 }
 

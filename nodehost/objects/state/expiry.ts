@@ -10,7 +10,7 @@ import type { TaskState } from "./apply-tasks.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import type { ShardData } from "./shard-data.js";
 import { isPaused } from "./shard-state.js";
-import type { Stored } from "./stored-object.js";
+import type { StoredObject } from "./stored-object.js";
 import { EXPIRY_LABEL, TaskKind } from "./task.js";
 import type { TaskStore } from "./task-store.js";
 import type { Timer } from "./timer-rows.js";
@@ -42,7 +42,7 @@ export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
  * Returns the object's expiry if it is due, otherwise undefined. Nothing expires while a restored keyspace is paused,
  * because such a keyspace exists to be read.
  */
-export function dueExpiryOf(machine: Expiries, stored: Stored | undefined, now: number): Expiry | undefined {
+export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined, now: number): Expiry | undefined {
   const incarnation = stored?.refs?.incarnation ?? 0;
   if (incarnation === 0 || !hasDueTimers(machine, now)) return undefined;
   const expiry = expiryOf(machine, incarnation);

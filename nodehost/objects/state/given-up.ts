@@ -12,7 +12,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { bytesOf, effectNameOf } from "./task-store.js";
+import { qualifiedEffectName, taskSizeBytes } from "./task-store.js";
 
 /** Why and when an effect was given up. */
 export interface FinalFailure {
@@ -22,7 +22,7 @@ export interface FinalFailure {
   readonly error: string;
 }
 
-export interface GivenUp extends Message, FinalFailure {
+export interface GivenUpEffect extends Message, FinalFailure {
   /** Increases in the order in which the effects were added. */
   readonly number: number;
   /** The id that its task had. */
@@ -32,25 +32,25 @@ export interface GivenUp extends Message, FinalFailure {
 }
 
 /** An effect task, or the task that delivers its result. The latter has no attempt count. */
-type Unfinished = Message & Pick<GivenUp, "id" | "label"> & { readonly attempts?: number };
+type Unfinished = Message & Pick<GivenUpEffect, "id" | "label"> & { readonly attempts?: number };
 
 export class GivenUpEffects {
   /** The effects by task id, oldest first. */
-  readonly #all = new Map<number, GivenUp>();
+  readonly #all = new Map<number, GivenUpEffect>();
   /** The effects grouped by object type and effect name. */
-  readonly #groups = new Map<string, { readonly all: Set<GivenUp>; bytes: number }>();
+  readonly #groups = new Map<string, { readonly all: Set<GivenUpEffect>; bytes: number }>();
   #bytes = 0;
   /** A lower bound for the time at which the next effect expires from this list. */
   #expiryMs = Number.POSITIVE_INFINITY;
-  #last: GivenUp | undefined;
+  #last: GivenUpEffect | undefined;
 
   /** Oldest first. A shard's time advances only with its commands, so these may include expired ones. */
-  get stored(): GivenUp[] {
+  get stored(): GivenUpEffect[] {
     return [...this.#all.values()];
   }
 
   /** Returns the effects that have not expired at this time, oldest first. */
-  at(nowMs: number): GivenUp[] {
+  at(nowMs: number): GivenUpEffect[] {
     return this.stored.filter((effect) => nowMs < expiryOf(effect));
   }
 
@@ -66,13 +66,13 @@ export class GivenUpEffects {
   /** Removes the effect with this task id. Returns false if it is not listed. */
   remove(id: number): boolean {
     const effect = this.#all.get(id);
-    const group = effect && this.#groups.get(effectNameOf(effect));
+    const group = effect && this.#groups.get(qualifiedEffectName(effect));
     if (effect === undefined || group === undefined) return false;
     this.#all.delete(id);
     group.all.delete(effect);
     group.bytes -= sizeOf(effect);
     this.#bytes -= sizeOf(effect);
-    if (group.all.size === 0) this.#groups.delete(effectNameOf(effect));
+    if (group.all.size === 0) this.#groups.delete(qualifiedEffectName(effect));
     if (this.#last === effect) this.#last = undefined;
     return true;
   }
@@ -94,9 +94,9 @@ export class GivenUpEffects {
     this.#put(effect);
   }
 
-  #put(effect: GivenUp): void {
-    const group = this.#groups.get(effectNameOf(effect)) ?? { all: new Set(), bytes: 0 };
-    this.#groups.set(effectNameOf(effect), group);
+  #put(effect: GivenUpEffect): void {
+    const group = this.#groups.get(qualifiedEffectName(effect)) ?? { all: new Set(), bytes: 0 };
+    this.#groups.set(qualifiedEffectName(effect), group);
     this.#all.set(effect.id, effect);
     group.all.add(effect);
     group.bytes += sizeOf(effect);
@@ -109,7 +109,7 @@ export class GivenUpEffects {
    * Removes the oldest effect of the heaviest group, so that a flood of effects with one name evicts no others. Age
    * breaks a tie, because the order of the groups differs after a snapshot is restored.
    */
-  #evict(weigh: (group: { readonly all: ReadonlySet<GivenUp>; readonly bytes: number }) => number): void {
+  #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
     let victim = { weight: 0, number: 0, id: 0 };
     for (const group of this.#groups.values()) {
       const [oldest] = group.all;
@@ -126,8 +126,8 @@ function expiryOf({ timeMs }: FinalFailure): number {
   return timeMs + LIMITS.objectGivenUpMs;
 }
 
-function sizeOf(effect: GivenUp): number {
-  return bytesOf(effect) + 2 * effect.error.length;
+function sizeOf(effect: GivenUpEffect): number {
+  return taskSizeBytes(effect) + 2 * effect.error.length;
 }
 
 export function writeFinalFailure(w: ValueWriter, { timeMs, reason, error }: FinalFailure): ValueWriter {
@@ -138,12 +138,12 @@ export function readFinalFailure(r: ValueReader): FinalFailure {
   return { timeMs: r.varint(), reason: r.text(), error: r.text() };
 }
 
-export function writeGivenUp(w: ValueWriter, effect: GivenUp): ValueWriter {
+export function writeGivenUp(w: ValueWriter, effect: GivenUpEffect): ValueWriter {
   writeMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
   return writeFinalFailure(w, effect);
 }
 
-export function forgetEntry(effects: readonly GivenUp[]): Uint8Array {
+export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Array {
   const w = beginEntry(EntryKind.Forget).varint(effects.length);
   for (const { id } of effects) w.varint(id);
   return w.finish();

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { holdEntry, LEVEL_3, levelEntry, messagesEntry } from "./entry.js";
-import { HoldState } from "./holds.js";
-import { HELD, ObjectMachine } from "./machine.js";
+import { BackupHoldState } from "./holds.js";
+import { BACKUP_HOLD_RESULT, ObjectMachine } from "./machine.js";
 import { TaskKind } from "./task.js";
 
 test("a delivery from a replica that did not know the hold yet is refused when it is applied", () => {
@@ -20,8 +20,8 @@ test("a delivery from a replica that did not know the hold yet is refused when i
   };
   const hold = { id: "backup", untilMs: 1_000 };
   apply(levelEntry(LEVEL_3));
-  apply(holdEntry({ ...hold, state: HoldState.Active }));
-  assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [HELD, 0]);
-  apply(holdEntry({ ...hold, state: HoldState.Released }));
+  apply(holdEntry({ ...hold, state: BackupHoldState.Active }));
+  assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [BACKUP_HOLD_RESULT, 0]);
+  apply(holdEntry({ ...hold, state: BackupHoldState.Released }));
   assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [{ value: 0 }, 1]);
 });

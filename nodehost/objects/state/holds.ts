@@ -8,10 +8,10 @@
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
-export const HoldState = { Active: 0, Released: 1, Broken: 2 } as const;
+export const BackupHoldState = { Active: 0, Released: 1, Broken: 2 } as const;
 const REMEMBERED = 16;
 
-export interface Hold {
+export interface BackupHold {
   readonly id: string;
   /** The hold's deadline. From this time on, any replica may end the hold as `Broken`. */
   readonly untilMs: number;
@@ -19,28 +19,28 @@ export interface Hold {
 }
 
 /** The most recent holds, oldest first. Only the last one can be active. */
-export type Holds = readonly Hold[];
+export type BackupHolds = readonly BackupHold[];
 
-export function activeHold(holds: Holds): Hold | undefined {
+export function activeHold(holds: BackupHolds): BackupHold | undefined {
   const last = holds.at(-1);
-  return last?.state === HoldState.Active ? last : undefined;
+  return last?.state === BackupHoldState.Active ? last : undefined;
 }
 
 /** Applies a hold entry. It either begins a new hold, which breaks any active one, or ends the active hold. */
-export function withHold(holds: Holds, hold: Hold): Holds {
+export function applyBackupHold(holds: BackupHolds, hold: BackupHold): BackupHolds {
   const active = activeHold(holds);
-  if (hold.state !== HoldState.Active) {
+  if (hold.state !== BackupHoldState.Active) {
     return active?.id === hold.id ? [...holds.slice(0, -1), { ...active, state: hold.state }] : holds;
   }
   if (holds.some(({ id }) => id === hold.id)) return holds;
-  const ended = active === undefined ? holds : withHold(holds, { ...active, state: HoldState.Broken });
+  const ended = active === undefined ? holds : applyBackupHold(holds, { ...active, state: BackupHoldState.Broken });
   return [...ended, hold].slice(-REMEMBERED);
 }
 
-export function writeHold(w: ValueWriter, { id, untilMs, state }: Hold): ValueWriter {
+export function writeHold(w: ValueWriter, { id, untilMs, state }: BackupHold): ValueWriter {
   return w.text(id).varint(untilMs).u8(state);
 }
 
-export function readHold(r: ValueReader): Hold {
+export function readHold(r: ValueReader): BackupHold {
   return { id: r.text(), untilMs: r.varint(), state: r.u8() };
 }

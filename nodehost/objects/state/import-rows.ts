@@ -8,14 +8,14 @@
  */
 import { encodeNumber, justAfter } from "../../../shared/objects/order.js";
 import type { Table } from "../table/port.js";
-import type { Stored } from "./stored-object.js";
-import { objectOf } from "./task-store.js";
+import type { StoredObject } from "./stored-object.js";
+import { objectIdOf } from "./task-store.js";
 
 export const HELD_OBJECTS = "heldObjects";
 export const IMPORTS = "imports";
 export const ASKS = "asks";
 
-type ObjectName = Pick<Stored, "type" | "key">;
+type ObjectName = Pick<StoredObject, "type" | "key">;
 
 /** An object whose imported timers, alarm and expiry are suspended ("held") until they are released. */
 export interface HeldObject {
@@ -46,25 +46,25 @@ export class ImportRows {
   }
 
   held(object: ObjectName): HeldObject | undefined {
-    const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS, objectOf(object));
+    const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS, objectIdOf(object));
     if (row === undefined) return undefined;
     const [alarmId = 0, missingPages = 0] = row.split(" ").map(Number);
     return { alarmId, missingPages };
   }
 
   listHeld(after: ObjectName | undefined, limit: number): ObjectName[] {
-    const from = after === undefined ? "" : justAfter(objectOf(after));
+    const from = after === undefined ? "" : justAfter(objectIdOf(after));
     return this.#rows.keys(HELD_OBJECTS, { from }, limit).map((rowKey) => {
       return { type: rowKey.slice(0, rowKey.indexOf(" ")), key: objectKeyIn(rowKey) };
     });
   }
 
   setHeld(object: ObjectName, { alarmId, missingPages }: HeldObject): void {
-    if (this.#rows.set(HELD_OBJECTS, objectOf(object), `${alarmId} ${missingPages}`)) this.#heldCount += 1;
+    if (this.#rows.set(HELD_OBJECTS, objectIdOf(object), `${alarmId} ${missingPages}`)) this.#heldCount += 1;
   }
 
   deleteHeld(object: ObjectName): void {
-    if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS, objectOf(object))) this.#heldCount -= 1;
+    if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS, objectIdOf(object))) this.#heldCount -= 1;
   }
 
   /** Returns the progress that an import has recorded, or "" if it has recorded none. */

@@ -10,13 +10,13 @@
  * the same step, and the others get theirs from the fill. An index keeps its entries for as long as its name and
  * version are declared. The start of an index is never used again.
  */
-import { encodeNumber, startingWith } from "../../../shared/objects/order.js";
+import { encodeNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { type Declaration, type IndexPage, LEFT_OUT } from "./data-changes.js";
-import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
+import { INDEX_FAILURE_MARKER, type IndexDeclaration, type IndexPage } from "./data-changes.js";
+import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 
-export const SETS = "indexSets";
+export const INDEX_SETS_PREFIX = "indexSets";
 const ENTRIES = "entries";
 
 export interface StoredIndex {
@@ -50,12 +50,12 @@ export interface IndexSet {
 
 /** The parts of the shard's data that the indexes change. */
 export interface IndexOwner {
-  readonly objects: Table<Stored>;
+  readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
   newId(): number;
   /** Schedules the background removal of the entries that begin with `start`. */
   discard(start: string): void;
-  setEntries(stored: Stored, entries: readonly string[]): void;
+  setEntries(stored: StoredObject, entries: readonly string[]): void;
   onMaintenanceDue(): void;
 }
 
@@ -68,8 +68,8 @@ export class IndexSets {
   constructor(owner: IndexOwner) {
     this.#owner = owner;
     this.#rows = owner.rows;
-    for (const type of this.#rows.keys(SETS, {}, Number.POSITIVE_INFINITY)) {
-      this.#sets.set(type, readIndexSet(this.#rows.get(SETS, type) ?? ""));
+    for (const type of this.#rows.keys(INDEX_SETS_PREFIX, {}, Number.POSITIVE_INFINITY)) {
+      this.#sets.set(type, readIndexSet(this.#rows.get(INDEX_SETS_PREFIX, type) ?? ""));
     }
   }
 
@@ -79,8 +79,8 @@ export class IndexSets {
 
   /** Returns the keys of the objects whose value for this index could not be calculated, starting at `from`. */
   leftOut({ start }: StoredIndex, from: string, limit: number): string[] {
-    const prefix = start + LEFT_OUT;
-    const range = { ...startingWith(prefix), from: prefix + from };
+    const prefix = start + INDEX_FAILURE_MARKER;
+    const range = { ...rangeWithPrefix(prefix), from: prefix + from };
     return this.#rows.keys(ENTRIES, range, limit).map((key) => key.slice(prefix.length));
   }
 
@@ -88,7 +88,7 @@ export class IndexSets {
   firstFailure(index: StoredIndex): string {
     const [key] = this.leftOut(index, "", 1);
     if (key === undefined) return "";
-    const reason = bytesOfRow(this.#rows.get(ENTRIES, index.start + LEFT_OUT + key) ?? "");
+    const reason = bytesOfRow(this.#rows.get(ENTRIES, index.start + INDEX_FAILURE_MARKER + key) ?? "");
     return `${JSON.stringify(key)}: ${new TextDecoder().decode(reason)}`;
   }
 
@@ -105,7 +105,7 @@ export class IndexSets {
    * Applies a declaration of a type's indexes: keeps the unchanged ones, drops the others, and starts building new
    * ones.
    */
-  declare(type: string, declaration: Declaration, checksums?: readonly number[]): void {
+  declare(type: string, declaration: IndexDeclaration, checksums?: readonly number[]): void {
     const old = this.#sets.get(type);
     if (checksums === undefined && isDeclared(declaration, old)) return;
     const next = this.#owner.objects.keys(type, {}, 1).length === 0 ? undefined : "";
@@ -115,7 +115,7 @@ export class IndexSets {
       if (kept !== undefined) return { ...kept, checksum };
       const own = declaration.versions?.[at] ?? 0;
       const identity = { name, version: own || declaration.version, isPlain: own === 0 };
-      const start = startOfIndex(this.#owner.newId(), 0);
+      const start = indexKeyPrefix(this.#owner.newId(), 0);
       return { ...identity, start, checksum, next, isReady: next === undefined, filled: 0, failed: 0 };
     });
     for (const { start } of old?.indexes ?? []) {
@@ -129,25 +129,30 @@ export class IndexSets {
    * Updates an object's index entries, and returns the new entries that replace `old`. `values` are in the order of the
    * declared indexes, and an undefined value keeps its entry as it is.
    */
-  index({ type, key }: Stored, old: readonly string[], values: readonly (string | undefined)[]): readonly string[] {
+  index(
+    { type, key }: StoredObject,
+    old: readonly string[],
+    values: readonly (string | undefined)[],
+  ): readonly string[] {
     const entries: string[] = [];
     for (const [at, { start }] of (this.#sets.get(type)?.indexes ?? []).entries()) {
       const before = old.find((entry) => entry.startsWith(start));
       const value = values[at];
-      const isLeftOut = value?.startsWith(LEFT_OUT) === true;
-      const after = value === undefined ? before : value === "" ? undefined : start + (isLeftOut ? LEFT_OUT : value);
+      const isLeftOut = value?.startsWith(INDEX_FAILURE_MARKER) === true;
+      const after =
+        value === undefined ? before : value === "" ? undefined : start + (isLeftOut ? INDEX_FAILURE_MARKER : value);
       if (after !== undefined) entries.push(after);
       if (after === before) continue;
       if (before !== undefined) this.#rows.delete(ENTRIES, before + key);
       if (after !== undefined)
         this.#rows.set(ENTRIES, after + key, isLeftOut ? latin1Of(Buffer.from(value.slice(1))) : "");
-      const more = Number(isLeftOut) - Number(before?.[start.length] === LEFT_OUT);
+      const more = Number(isLeftOut) - Number(before?.[start.length] === INDEX_FAILURE_MARKER);
       if (more !== 0) this.#change(type, [start], ({ failed }) => ({ failed: failed + more }));
     }
     return entries;
   }
 
-  remove(stored: Stored): void {
+  remove(stored: StoredObject): void {
     const none = this.#sets.get(stored.type)?.indexes.map(() => "");
     if (none !== undefined) this.index(stored, stored.refs?.entries ?? [], none);
   }
@@ -185,11 +190,11 @@ export class IndexSets {
   #store(type: string, set: IndexSet): void {
     if (set.indexes.length === 0) {
       this.#sets.delete(type);
-      this.#rows.delete(SETS, type);
+      this.#rows.delete(INDEX_SETS_PREFIX, type);
       return;
     }
     this.#sets.set(type, set);
-    this.#rows.set(SETS, type, latin1Of(encodeValue(set, SETS)));
+    this.#rows.set(INDEX_SETS_PREFIX, type, latin1Of(encodeValue(set, INDEX_SETS_PREFIX)));
   }
 }
 
@@ -198,14 +203,14 @@ export function readIndexSet(row: string): IndexSet {
 }
 
 /** True if the stored indexes in `set` are exactly those of the declaration. */
-export function isDeclared(declaration: Declaration, set: IndexSet | undefined): boolean {
+export function isDeclared(declaration: IndexDeclaration, set: IndexSet | undefined): boolean {
   if (set === undefined) return declaration.names.length === 0;
   const { indexes } = set;
   return indexes.length === declaration.names.length && indexes.every((one, at) => isSameIndex(declaration, at, one));
 }
 
 /** True if the stored index has the same name and version as the declared index at position `at`. */
-export function isSameIndex({ version, names, versions }: Declaration, at: number, index: StoredIndex): boolean {
+export function isSameIndex({ version, names, versions }: IndexDeclaration, at: number, index: StoredIndex): boolean {
   const own = versions?.[at] ?? 0;
   return index.name === names[at] && index.isPlain === (own === 0) && index.version === (own || version);
 }
@@ -214,6 +219,6 @@ export function isSameIndex({ version, names, versions }: Declaration, at: numbe
  * Returns the key prefix of an index's entries. At feature level 3 all indexes of a type share one `id`, and differ by
  * `position`.
  */
-export function startOfIndex(id: number, position: number): string {
+export function indexKeyPrefix(id: number, position: number): string {
   return encodeNumber(id) + String.fromCharCode(position & 0x7f);
 }

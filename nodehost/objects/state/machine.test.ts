@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CallId } from "../../../shared/objects/port.js";
-import { encodeValue, type Tree, ValueWriter } from "../../../shared/objects/value.js";
+import { encodeValue, type StateContainer, ValueWriter } from "../../../shared/objects/value.js";
 import { runInserter } from "../../../test/kit/byte-runs.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { checkStateMachine } from "../../testing.js";
@@ -21,7 +21,7 @@ import {
   suspectEntry,
   versionsEntry,
 } from "./entry.js";
-import { HoldState } from "./holds.js";
+import { BackupHoldState } from "./holds.js";
 import { ObjectMachine } from "./machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "./outcome.js";
 import { TaskKind } from "./task.js";
@@ -95,14 +95,14 @@ class Replica {
   }
 }
 
-const whole = (state: Tree): Partial<Outcome> => ({
+const whole = (state: StateContainer): Partial<Outcome> => ({
   stateChange: StateChange.Whole,
   bytes: [encodeValue(state, "state")],
 });
 const removed: Partial<Outcome> = { stateChange: StateChange.Removed };
 
 /** Changes that set `n` of a state. */
-function setting(state: Tree, n: number): Partial<Outcome> {
+function setting(state: StateContainer, n: number): Partial<Outcome> {
   const draft = new Draft(state, true);
   Object.assign(draft.state, { n });
   const changes = draft.changes(new ValueWriter());
@@ -239,7 +239,7 @@ test("a call that is proposed both bound and unbound while the level rises count
 test("a delivery that was proposed before a hold is refused when it is applied after it", () => {
   const replica = new Replica();
   replica.entry(levelEntry(3));
-  replica.entry(holdEntry({ id: "h", untilMs: 5, state: HoldState.Active }));
+  replica.entry(holdEntry({ id: "h", untilMs: 5, state: BackupHoldState.Active }));
   assert.equal(replica.entry(messagesEntry(7, [{ number: 1, ...MESSAGE }])), false);
   assert.deepEqual([replica.machine.tasks.all.size, replica.machine.received.size], [0, 0]);
 });
@@ -262,7 +262,7 @@ function addLevel3(replica: Replica): void {
   assert.ok(replica.apply(id(200), bound(id(200))));
   assert.ok(replica.apply(id(1), bound({ ...id(1), client: "k" }, true)));
   assert.ok(replica.entry(rewindEntry(7, replica.machine.received.get(7) ?? 0, 4)));
-  assert.ok(replica.entry(holdEntry({ id: "h", untilMs: 70, state: HoldState.Active })));
+  assert.ok(replica.entry(holdEntry({ id: "h", untilMs: 70, state: BackupHoldState.Active })));
   assert.ok(replica.entry(suspectEntry(2, 9)));
   assert.ok(replica.entry(repairEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
 }

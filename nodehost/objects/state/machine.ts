@@ -11,18 +11,18 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
-import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { readTree, type StateContainer, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { HASH_IN_STEPS, type NextStep } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, ONLY_DELETES } from "../../../shared/types/capacity.js";
 import type { SplitLoad } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
-import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
+import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import { ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
 import type {
   ConcurrentStateMachine,
@@ -39,15 +39,15 @@ import {
   applyAttemptBatch,
   applyRepair,
   applyTaskChanges,
-  fire,
+  deriveLegacyProvenance,
+  fireDueTimers,
   needsIncarnation,
-  oldProvenanceOf,
   receive,
   send,
   type TaskState,
 } from "./apply-tasks.js";
 import { ChangeLog, type ChangeLogHead, readChangeLogEntry } from "./change-log.js";
-import { readDeclare, readFill, readIndexPage, readStage, readTexts } from "./data-changes.js";
+import { readDeclare, readIndexBuildPage, readIndexPage, readStage, readStringList } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import {
   type Announcement,
@@ -61,34 +61,42 @@ import {
 } from "./entry.js";
 import { fireNamed } from "./expiry.js";
 import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
-import { activeHold, type Holds, readHold, withHold } from "./holds.js";
+import { activeHold, applyBackupHold, type BackupHolds, readHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange, storesNothing } from "./outcome.js";
 import { patchState } from "./patch-state.js";
 import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
 import {
-  type BulkParts,
+  type BulkSnapshotReaders,
+  type InMemoryState,
   type MachineOptions,
-  type MachineView,
   PIECE_BYTES,
   readRow,
   readSnapshot,
-  type SmallParts,
   type SnapshotHead,
+  type SnapshotStateView,
   writeHead,
   writeSnapshot,
 } from "./snapshot.js";
-import { afterSplitStep, FROZEN, isOwnDelivery, isRetired, NEVER_SPLIT, SplitPhase, type SplitState } from "./split.js";
-import { encodedObjectReader, Stored } from "./stored-object.js";
-import { isOfEffect } from "./task.js";
+import {
+  afterSplitStep,
+  FROZEN_SHARD_RESULT,
+  isDeliveryToSelf,
+  isRetired,
+  NEVER_SPLIT,
+  SplitPhase,
+  type SplitState,
+} from "./split.js";
+import { encodedObjectReader, StoredObject } from "./stored-object.js";
+import { isEffectOrResult } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
 /** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
-export const HELD: Result = { value: 1 };
+export const BACKUP_HOLD_RESULT: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
 /**
@@ -170,7 +178,7 @@ export abstract class ShardMachine {
   #announced = new Map<number, Announcement>();
   #index = 0;
   #level = FIRST_LEVEL;
-  #holds: Holds = [];
+  #holds: BackupHolds = [];
   #split = NEVER_SPLIT;
   #changeLog: ChangeLog | undefined;
   #replayBytes = 0;
@@ -205,7 +213,7 @@ export abstract class ShardMachine {
     return state === "frozen" || state === "retired";
   }
 
-  get holds(): Holds {
+  get holds(): BackupHolds {
     return this.#holds;
   }
 
@@ -266,9 +274,9 @@ export abstract class ShardMachine {
    * Returns an object's unfinished effects, including those whose `done` or `failed` has yet to run. The order is the
    * same on every replica.
    */
-  effectsOf({ type, key }: Pick<Stored, "type" | "key">): Extract<Task, { readonly label: string }>[] {
+  effectsOf({ type, key }: Pick<StoredObject, "type" | "key">): Extract<Task, { readonly label: string }>[] {
     const owned = this.#tasks.ownedBy(this.find(type, key)?.refs?.incarnation ?? 0);
-    return owned.filter(isOfEffect).sort((a, b) => a.id - b.id);
+    return owned.filter(isEffectOrResult).sort((a, b) => a.id - b.id);
   }
 
   /**
@@ -316,7 +324,7 @@ export abstract class ShardMachine {
     };
   }
 
-  find(type: string, key: string): Stored | undefined {
+  find(type: string, key: string): StoredObject | undefined {
     return this.#data.tables.objects.get(type, key);
   }
 
@@ -363,7 +371,7 @@ export abstract class ShardMachine {
     Delivered: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#delivered(r) },
     Hold: { needs: "holds", frozen: "all", isUpkeep: true, apply: (m, r) => m.#hold(r) },
 
-    Fire: { needs: "timersAndEffects", isUpkeep: true, apply: (m, r) => fire(m.#taskState(), r.varint()) },
+    Fire: { needs: "timersAndEffects", isUpkeep: true, apply: (m, r) => fireDueTimers(m.#taskState(), r.varint()) },
     FireNamed: { needs: "fireNamed", isUpkeep: true, apply: (m, r) => fireNamed(m.#taskState(), r) },
     Effects: {
       needs: "timersAndEffects",
@@ -375,8 +383,8 @@ export abstract class ShardMachine {
     Forget: { needs: "givenUpEffects", isUpkeep: true, apply: (m, r) => m.#forget(r) },
 
     Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStage(r)) },
-    Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readTexts(r)) },
-    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readFill(r)) },
+    Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readStringList(r)) },
+    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readIndexBuildPage(r)) },
     Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
     IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
@@ -414,8 +422,8 @@ export abstract class ShardMachine {
       const kind = readKind(r);
       const rule = ShardMachine.#ENTRIES[kind] ?? UNKNOWN_KIND;
       if (rule.needs !== undefined && !shardSupports(this.#level, rule.needs)) return MALFORMED;
-      if (this.isFrozen && rule.frozen !== "all" && !(rule.frozen === "own" && isOwnDelivery(this.#split, r)))
-        return FROZEN;
+      if (this.isFrozen && rule.frozen !== "all" && !(rule.frozen === "own" && isDeliveryToSelf(this.#split, r)))
+        return FROZEN_SHARD_RESULT;
       return rule.apply(this, r, kind) ?? ALL_APPLIED;
     } catch (error) {
       if (error instanceof MalformedError) return MALFORMED;
@@ -425,12 +433,12 @@ export abstract class ShardMachine {
 
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
     const entry = new EntryReader(r, this.#index, kind, this.#shared);
-    let refused: readonly number[] = NONE;
+    let refused: readonly number[] = EMPTY_LIST;
     this.#replayBytes += entry.count * REPLAY.outcomeBytes;
     this.#answers.advance(entry.timeMs);
     this.#givenUp.expire(entry.timeMs);
     for (let position = 0; position < entry.count; position++) {
-      if (!entry.next(perform)) refused = pushed(refused, position);
+      if (!entry.next(perform)) refused = pushOrCreate(refused, position);
     }
     return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
   }
@@ -452,7 +460,7 @@ export abstract class ShardMachine {
   }
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
-    if (activeHold(this.#holds) !== undefined) return HELD;
+    if (activeHold(this.#holds) !== undefined) return BACKUP_HOLD_RESULT;
     const state = this.#taskState();
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
@@ -484,7 +492,7 @@ export abstract class ShardMachine {
 
   /**
    * Clears a retired shard, but keeps its last message number. Otherwise, if a message delivery returned late, the
-   * `Courier` would conclude that the shard was restored from a backup, and rewind the receiving shard's message
+   * `OutboxSender` would conclude that the shard was restored from a backup, and rewind the receiving shard's message
    * number.
    */
   #dropObjects(): void {
@@ -494,7 +502,7 @@ export abstract class ShardMachine {
   }
 
   #hold(r: ValueReader): void {
-    this.#holds = withHold(this.#holds, readHold(r));
+    this.#holds = applyBackupHold(this.#holds, readHold(r));
   }
 
   #repair(r: ValueReader): Result {
@@ -613,14 +621,14 @@ export abstract class ShardMachine {
 
   #after(
     { type, key, version, stateChange, size }: AppliedOutcome,
-    before: Stored | undefined,
+    before: StoredObject | undefined,
     reader: ValueReader,
     end: number,
-  ): Stored {
+  ): StoredObject {
     const state = readState(stateChange, before, reader, end);
     if (version !== before?.version) this.#noteWritten(type, version);
     // Reuse the key string that the table already holds.
-    return new Stored({ type, key: before?.key ?? key, revision: this.#index, version, size }, state);
+    return new StoredObject({ type, key: before?.key ?? key, revision: this.#index, version, size }, state);
   }
 
   #noteWritten(type: string, version: number): void {
@@ -656,12 +664,12 @@ export abstract class ShardMachine {
     throw new OpError("DL_ERR_INVALID_OPERATION", "this shard holds objects: call their queries");
   }
 
-  prepareSnapshot(): MachineView {
+  prepareSnapshot(): SnapshotStateView {
     const { objects, rows } = this.#data.tables;
     return { ...this.smallParts(), objects: objects.view(), rows: rows.view() };
   }
 
-  protected smallParts(): SmallParts {
+  protected smallParts(): InMemoryState {
     return {
       index: this.#index,
       timeMs: this.#answers.timeMs,
@@ -683,7 +691,7 @@ export abstract class ShardMachine {
   }
 
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
-    const view = prepared as MachineView;
+    const view = prepared as SnapshotStateView;
     try {
       await writeSnapshot(view, sink, signal);
     } finally {
@@ -699,7 +707,7 @@ export abstract class ShardMachine {
     tables: Tables,
     source: SnapshotSource,
     signal: AbortSignal,
-    loaders: Pick<BulkParts, "objectFrame" | "row">,
+    loaders: Pick<BulkSnapshotReaders, "objectFrame" | "row">,
   ): Promise<void> {
     const head = await readSnapshot(source, signal, {
       client: (r, version) => this.#answers.restore(r, version),
@@ -751,7 +759,7 @@ export abstract class ShardMachine {
     };
     return new TaskStore(listener, (task, dueMs) =>
       shardSupports(this.#level, "provenance")
-        ? oldProvenanceOf(task, dueMs, this.find(task.type, task.key), this.#written)
+        ? deriveLegacyProvenance(task, dueMs, this.find(task.type, task.key), this.#written)
         : undefined,
     );
   }
@@ -807,7 +815,7 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
     return objects.footprint.encodedBytes + rows.footprint.encodedBytes;
   }
 
-  [MEMORY_USE](): MachineMemory {
+  [MEMORY_USE](): StateMachineMemory {
     const { objects, rows, cache } = this.memory;
     const [a, b] = [objects.footprint, rows.footprint];
     const heapBytes = a.heapBytes + b.heapBytes + this.workBytes();
@@ -835,11 +843,16 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
   }
 }
 
-function readNamed(r: ValueReader): Pick<Stored, "type" | "key"> {
+function readNamed(r: ValueReader): Pick<StoredObject, "type" | "key"> {
   return { type: r.text(), key: r.text() };
 }
 
-function readState(stateChange: number, before: Stored | undefined, reader: ValueReader, end: number): Tree | string {
+function readState(
+  stateChange: number,
+  before: StoredObject | undefined,
+  reader: ValueReader,
+  end: number,
+): StateContainer | string {
   if (stateChange === StateChange.Whole) return readTree(reader);
   if (stateChange !== StateChange.Changed || before === undefined)
     throw new MalformedError(`change ${stateChange} does not fit the state`);

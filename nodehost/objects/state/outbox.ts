@@ -17,7 +17,7 @@ import {
   TaskKind,
   writeExtension,
 } from "./task.js";
-import { bytesOf } from "./task-store.js";
+import { taskSizeBytes } from "./task-store.js";
 
 export type SentMessage = Envelope & { readonly number: number };
 
@@ -47,14 +47,14 @@ export class Outbox {
 
   put(message: SentMessage): void {
     this.#messages.set(message.number, message);
-    this.#bytes += bytesOf(message);
+    this.#bytes += taskSizeBytes(message);
   }
 
   remove(number: number): void {
     const message = this.#messages.get(number);
     if (message === undefined) return;
     this.#messages.delete(number);
-    this.#bytes -= bytesOf(message);
+    this.#bytes -= taskSizeBytes(message);
   }
 }
 

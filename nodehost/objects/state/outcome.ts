@@ -16,14 +16,14 @@
  */
 import { fieldsOfWrongArguments } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { writeMessage } from "../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
-import { type Envelope, isBare, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
+import { type Envelope, isLegacyMessage, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
 
@@ -50,7 +50,7 @@ export interface CallResult {
   /**
    * Ties the answer to its caller, from feature level 3 on. Either all calls of an entry have a binding, or none does.
    */
-  readonly binding?: Binding | undefined;
+  readonly binding?: AnswerBinding | undefined;
 }
 
 /** The outcomes of consecutive commands on one object. They apply together or not at all. */
@@ -124,7 +124,7 @@ export class AnsweredCall implements CallId {
  */
 function kindFor({ calls, sent, alarmProvenance, data, taskChanges }: Outcome): number {
   if (alarmProvenance !== undefined) return EntryKind.AlarmOutcomes;
-  if (taskChanges !== undefined || !sent.every(isBare)) return EntryKind.TaskOutcomes;
+  if (taskChanges !== undefined || !sent.every(isLegacyMessage)) return EntryKind.TaskOutcomes;
   if (data !== undefined) return EntryKind.DataOutcomes;
   return calls[0]?.binding === undefined ? EntryKind.Outcomes : EntryKind.BoundOutcomes;
 }
@@ -233,8 +233,8 @@ export class EntryReader {
   }
 
   #calls(): readonly AnsweredCall[] {
-    let calls: readonly AnsweredCall[] = NONE;
-    for (let left = this.#reader.count(); left > 0; left--) calls = pushed(calls, this.#call(this.#reader));
+    let calls: readonly AnsweredCall[] = EMPTY_LIST;
+    for (let left = this.#reader.count(); left > 0; left--) calls = pushOrCreate(calls, this.#call(this.#reader));
     return calls;
   }
 
@@ -269,7 +269,7 @@ export function resultOf({ kind, code, value }: Answer, index: number): ObjectAn
 }
 
 /** Ties an answer to its caller and its call. */
-export interface Binding {
+export interface AnswerBinding {
   /** "" for callers without a name. */
   readonly caller: string;
   readonly fingerprint: number;

@@ -12,7 +12,7 @@ import { FIRST_SEED, volume } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import * as draftModule from "./draft.js";
 import { patchState } from "./patch-state.js";
-import { latin1Of, objectKind, Stored } from "./stored-object.js";
+import { latin1Of, objectKind, StoredObject } from "./stored-object.js";
 
 const { Draft } = draftModule;
 const { copyValue, isPlain, ValueReader, ValueWriter } = valueModule;
@@ -26,14 +26,14 @@ async function codecOf(release: string): Promise<typeof CURRENT> {
 
 const codecs = [CURRENT, ...(await Promise.all(PEERS.map(({ release }) => codecOf(release))))];
 
-function changesOf(state: valueModule.Tree, command: (state: Record<string, unknown>) => void): Uint8Array {
+function changesOf(state: valueModule.StateContainer, command: (state: Record<string, unknown>) => void): Uint8Array {
   const draft = new Draft(state, true);
   command(Object(draft.state));
   return draft.changes(new ValueWriter(), "state", FEATURE_LEVEL) ?? Uint8Array.of(0);
 }
 
 /** Returns true if the changes could be patched. */
-function compare(codec: typeof CURRENT, state: valueModule.Tree, commands: readonly Uint8Array[]): boolean {
+function compare(codec: typeof CURRENT, state: valueModule.StateContainer, commands: readonly Uint8Array[]): boolean {
   const encode = (tree: unknown) => latin1Of(codec.encodeWith(tree, "state", codec.EXACT));
   const bytes = Buffer.concat(commands);
   const reader = new ValueReader(bytes);
@@ -50,7 +50,7 @@ test("random changes give identical bytes on both paths, with the encoder of eac
   for (let seed = FIRST_SEED; seed < FIRST_SEED + runs; seed++) {
     const random = seededRandom(seed);
     const pick = <T>(list: readonly T[]): T => list[random.int(list.length)] as T;
-    const randomTree = () => copyValue(new Command(random.int(2 ** 32), true).initial()) as valueModule.Tree;
+    const randomTree = () => copyValue(new Command(random.int(2 ** 32), true).initial()) as valueModule.StateContainer;
     const change = (part: Record<string, unknown>): void => {
       const key = pick<string | number>(Array.isArray(part) ? [...part.keys()] : Object.keys(part)) ?? 0;
       const child = part[key];
@@ -103,7 +103,7 @@ test("arbitrary bytes are patched only if decoding accepts them too", () => {
 
 test("a stored state stays encoded until it is read or weighed, with the same hash and weight", () => {
   const kind = objectKind();
-  const stored = new Stored({ type: "t", key: "k", revision: 1, version: 1, size: 20 }, { list: [{}, {}] });
+  const stored = new StoredObject({ type: "t", key: "k", revision: 1, version: 1, size: 20 }, { list: [{}, {}] });
   const cold = kind.decode("t", "k", Buffer.from(kind.encode(stored)));
   assert.equal(kind.hash("t", "k", cold), kind.hash("t", "k", stored));
   assert.equal(typeof cold.content, "string");

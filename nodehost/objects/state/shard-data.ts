@@ -19,14 +19,14 @@
  * outcome that names other indexes makes the fill of all begin again, and one of an older version does not fit.
  */
 import {
+  advanceAppendCounter,
   decodeIndexValue,
   encodeNumber,
   type IndexValue,
+  intersectRanges,
   type KeyRange,
-  lastKeyAfter,
-  narrowed,
-  startingWith,
-  under,
+  prefixRange,
+  rangeWithPrefix,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { ObjectTable } from "../table/object-table.js";
@@ -37,14 +37,14 @@ import { CHANGES, type ChangeLog } from "./change-log.js";
 import {
   type CollectionChange,
   type DataChanges,
-  type Declaration,
-  type Fill,
-  LEFT_OUT,
+  INDEX_FAILURE_MARKER,
+  type IndexBuildPage,
+  type IndexDeclaration,
   type RowChange,
-  type Stage,
+  type StagedRowsPart,
 } from "./data-changes.js";
 import { ImportRows } from "./import-rows.js";
-import { IndexSets, type StoredIndex, startOfIndex } from "./index-sets.js";
+import { IndexSets, indexKeyPrefix, type StoredIndex } from "./index-sets.js";
 import {
   baseVersionOf,
   bytesOfRow,
@@ -53,7 +53,7 @@ import {
   type ObjectRefs,
   objectKind,
   ROW_KIND,
-  Stored,
+  StoredObject,
   withVersion,
 } from "./stored-object.js";
 import { TIMERS, TimerRows } from "./timer-rows.js";
@@ -63,15 +63,15 @@ import { VersionCounts } from "./version-counts.js";
 const SWEPT_ROWS = 2048;
 const ROWS_REMOVED_AT_ONCE = 16;
 /** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
-const VALUES: KeyRange = { from: startingWith(LEFT_OUT).to };
+const VALUES: KeyRange = { from: rangeWithPrefix(INDEX_FAILURE_MARKER).to };
 
 export interface Tables {
-  readonly objects: Table<Stored>;
+  readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
 }
 
 export interface MemoryTables extends Tables {
-  readonly objects: ObjectTable<Stored>;
+  readonly objects: ObjectTable<StoredObject>;
   readonly rows: RowTable;
 }
 
@@ -80,7 +80,7 @@ export function memoryTables(cache: SlotCache): MemoryTables {
 }
 
 /** The indexes of one type at feature level 3. */
-export interface IndexState extends Declaration {
+export interface IndexState extends IndexDeclaration {
   readonly id: number;
   /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;
@@ -94,7 +94,7 @@ export interface IndexState extends Declaration {
 /** Identifies and counts the rows that are stored under one collection id. */
 type Rows = Pick<CollectionHead, "id" | "size" | "last">;
 
-export interface Staged extends Rows {
+export interface StagedRows extends Rows {
   readonly parts: number;
   /** The time at which the last part was stored. */
   readonly timeMs: number;
@@ -117,7 +117,7 @@ export class ShardData {
   readonly imports: ImportRows;
   readonly indexSets: IndexSets;
   readonly versionCounts: VersionCounts;
-  readonly #objects: Table<Stored>;
+  readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   readonly #listener: DataListener;
   /** The decoded rows under the prefix `indexes`, by object type. */
@@ -159,7 +159,7 @@ export class ShardData {
     const { id, version, next, filled, failed } = state;
     const progress = { next, isReady: next === undefined, filled, failed };
     return state.names.map((name, at) => {
-      return { name, version, isPlain: true, start: startOfIndex(id, at), checksum: 0, ...progress };
+      return { name, version, isPlain: true, start: indexKeyPrefix(id, at), checksum: 0, ...progress };
     });
   }
 
@@ -199,20 +199,20 @@ export class ShardData {
 
   /** Returns the entries of an index within a range. Each is an encoded index value followed by an object's key. */
   places({ start }: StoredIndex, range: KeyRange, limit: number): string[] {
-    return this.#keysUnder("entries", start, narrowed(range, VALUES), limit);
+    return this.#keysUnder("entries", start, intersectRanges(range, VALUES), limit);
   }
 
   /** The values that an object has in the indexes of its type, by name. */
-  valuesOf({ type, refs }: Stored): Record<string, IndexValue> {
+  valuesOf({ type, refs }: StoredObject): Record<string, IndexValue> {
     const values = this.indexesOf(type).flatMap(({ name, start }) => {
-      const value = refs?.entries.find((one) => one.startsWith(start))?.slice(start.length) ?? LEFT_OUT;
-      return value === LEFT_OUT ? [] : [[name, decodeIndexValue(value).value]];
+      const value = refs?.entries.find((one) => one.startsWith(start))?.slice(start.length) ?? INDEX_FAILURE_MARKER;
+      return value === INDEX_FAILURE_MARKER ? [] : [[name, decodeIndexValue(value).value]];
     });
     return Object.fromEntries(values);
   }
 
-  staged(id: string): Staged | undefined {
-    return this.#read<Staged>("staged", id);
+  staged(id: string): StagedRows | undefined {
+    return this.#read<StagedRows>("staged", id);
   }
 
   stagedIds(limit: number): string[] {
@@ -227,7 +227,12 @@ export class ShardData {
   }
 
   /** Stores the next revision of an object, and applies the changes of its rows. `after` has no `refs` yet. */
-  put(before: Stored | undefined, after: Stored, data: DataChanges | undefined, needsIncarnation = false): void {
+  put(
+    before: StoredObject | undefined,
+    after: StoredObject,
+    data: DataChanges | undefined,
+    needsIncarnation = false,
+  ): void {
     const { type, key, version, revision } = after;
     const isIndexed = this.#keepsVersions ? this.indexSets.all.has(type) : this.#indexes.has(type);
     if (this.#keepsVersions && version !== before?.version)
@@ -263,10 +268,10 @@ export class ShardData {
     const old = before?.refs?.entries ?? [];
     const entries = this.#keepsVersions ? this.indexSets.index(after, old, values) : this.#index(after, old, values);
     const refs = refsOf(heads, entries, incarnation, base === version ? 0 : base);
-    this.#objects.set(type, key, new Stored(after, after.content, refs));
+    this.#objects.set(type, key, new StoredObject(after, after.content, refs));
   }
 
-  remove(stored: Stored | undefined): void {
+  remove(stored: StoredObject | undefined): void {
     if (stored === undefined) return;
     for (const head of stored.refs?.collections ?? []) this.#discard(head);
     if (this.#keepsVersions) {
@@ -282,7 +287,7 @@ export class ShardData {
    * Applies one page of an index build, at feature level 3 only. It skips an object that has changed since the page was
    * read, because that change has already indexed it.
    */
-  fill({ type, id, from, next, objects, ...declaration }: Fill): void {
+  fill({ type, id, from, next, objects, ...declaration }: IndexBuildPage): void {
     if (this.#keepsVersions) return;
     if (id === 0) this.#declare(type, declaration);
     const state = this.#indexes.get(type);
@@ -302,11 +307,11 @@ export class ShardData {
    * Stores one part of the rows that an import uploads ahead of their object. Only the next part in sequence is
    * accepted, so a repeated part changes nothing.
    */
-  stage({ id, part, timeMs, rows }: Stage): void {
+  stage({ id, part, timeMs, rows }: StagedRowsPart): void {
     const known = this.staged(id);
     if (part !== (known?.parts ?? 0)) return;
     const written = this.#written(known ?? { id: this.#newId(), size: 0, last: 0 }, rows);
-    this.#write("staged", id, { ...written, parts: part + 1, timeMs } satisfies Staged);
+    this.#write("staged", id, { ...written, parts: part + 1, timeMs } satisfies StagedRows);
     this.#listener.onMaintenanceDue();
   }
 
@@ -329,10 +334,11 @@ export class ShardData {
     this.#addGarbage(CHANGES, keyStart);
   }
 
-  #setEntries(stored: Stored, entries: readonly string[]): void {
+  #setEntries(stored: StoredObject, entries: readonly string[]): void {
     const { collections = [], incarnation = 0, baseVersion = 0 } = stored.refs ?? {};
     const refs = refsOf(collections, entries, incarnation, baseVersion);
-    if (refs !== stored.refs) this.#objects.set(stored.type, stored.key, new Stored(stored, stored.content, refs));
+    if (refs !== stored.refs)
+      this.#objects.set(stored.type, stored.key, new StoredObject(stored, stored.content, refs));
   }
 
   #changed(old: CollectionHead | undefined, change: CollectionChange, index: number): CollectionHead {
@@ -353,7 +359,7 @@ export class ShardData {
       if (value === "") size -= Number(this.#rows.delete("rows", start + key));
       else if (this.#rows.set("rows", start + key, value)) {
         size += 1;
-        last = lastKeyAfter(last, key);
+        last = advanceAppendCounter(last, key);
       }
     }
     return { id, size, last };
@@ -379,7 +385,7 @@ export class ShardData {
 
   /** Returns the number of removed rows. */
   #removeRows(prefix: string, start: string, limit: number): number {
-    const keys = this.#rows.keys(prefix, startingWith(start), limit);
+    const keys = this.#rows.keys(prefix, rangeWithPrefix(start), limit);
     for (const key of keys) {
       if (prefix === TIMERS) this.timers.deleteRow(key);
       else this.#rows.delete(prefix, key);
@@ -388,17 +394,17 @@ export class ShardData {
   }
 
   /** Updates an object's index entries at feature level 3, and returns the new entries that replace `old`. */
-  #index({ type, key }: Stored, old: readonly string[], values: readonly string[]): readonly string[] {
+  #index({ type, key }: StoredObject, old: readonly string[], values: readonly string[]): readonly string[] {
     const state = this.#indexes.get(type);
-    const entries = values.flatMap((value, at) => (value === "" || !state ? [] : startOfIndex(state.id, at) + value));
+    const entries = values.flatMap((value, at) => (value === "" || !state ? [] : indexKeyPrefix(state.id, at) + value));
     for (const entry of old) if (!entries.includes(entry)) this.#rows.delete("entries", entry + key);
     for (const entry of entries) if (!old.includes(entry)) this.#rows.set("entries", entry + key, "");
     return entries;
   }
 
-  #declare(type: string, declaration: Declaration): void {
+  #declare(type: string, declaration: IndexDeclaration): void {
     const old = this.#indexes.get(type);
-    if (!replaces(declaration, old)) return;
+    if (!supersedesIndexes(declaration, old)) return;
     const { version, names } = declaration;
     if (old !== undefined) this.#addGarbage("entries", encodeNumber(old.id));
     if (names.length === 0) {
@@ -424,7 +430,7 @@ export class ShardData {
   }
 
   #keysUnder(prefix: string, start: string, range: KeyRange, limit: number): string[] {
-    return this.#rows.keys(prefix, under(start, range), limit).map((key) => key.slice(start.length));
+    return this.#rows.keys(prefix, prefixRange(start, range), limit).map((key) => key.slice(start.length));
   }
 
   #read<Value>(prefix: string, key: string): Value | undefined {
@@ -438,7 +444,7 @@ export class ShardData {
 }
 
 /** True if a shard whose stored indexes are `old` must switch to the given declaration. */
-export function replaces({ version, names }: Declaration, old: Declaration | undefined): boolean {
+export function supersedesIndexes({ version, names }: IndexDeclaration, old: IndexDeclaration | undefined): boolean {
   if (old === undefined) return names.length > 0;
   if (version !== old.version) return version > old.version;
   return names.length !== old.names.length || names.some((name, at) => name !== old.names[at]);

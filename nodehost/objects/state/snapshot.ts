@@ -16,8 +16,8 @@
  * writes version 4 while it lists effects that were given up, and version 5 once it has had a part in a split. It
  * writes version 6 while its change log is on.
  *
- * The first snapshot of a child is written before its numbers are known. They are `UNCOUNTED`, and an empty frame ends
- * each part.
+ * The first snapshot of a child is written before its numbers are known. They are `UNKNOWN_FRAME_COUNT`, and an empty
+ * frame ends each part.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -36,8 +36,8 @@ import {
   writeAnnouncements,
   writeVersions,
 } from "./entry.js";
-import { type GivenUp, writeGivenUp } from "./given-up.js";
-import { type Holds, readHold, writeHold } from "./holds.js";
+import { type GivenUpEffect, writeGivenUp } from "./given-up.js";
+import { type BackupHolds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
 import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js";
 import { type Task, writeTask } from "./task-store.js";
@@ -51,7 +51,7 @@ export const PIECE_BYTES = 16 * 1024;
 /** The parts after the head, in their order. */
 export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
 export type Section = (typeof SECTIONS)[number];
-export const UNCOUNTED = { length: Number.MAX_SAFE_INTEGER } as const;
+export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
 /** The header of a snapshot: the counters and other small fields of a shard's state. */
@@ -66,24 +66,24 @@ export interface SnapshotHead {
   readonly written: Versions;
   readonly announced: Announcements;
   readonly level: number;
-  readonly holds: Holds;
+  readonly holds: BackupHolds;
   readonly suspects: ReadonlyMap<number, number>;
   readonly split: SplitState;
   readonly changeLog?: ChangeLogHead | undefined;
 }
 
 /** Everything in a snapshot. */
-export interface MachineView extends SnapshotHead {
+export interface SnapshotStateView extends SnapshotHead {
   readonly objects: TableView;
   readonly rows: TableView;
   readonly answers: readonly ClientView[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
-  readonly givenUp: readonly GivenUp[];
+  readonly givenUp: readonly GivenUpEffect[];
 }
 
 /** The parts of a shard's state that always stay in memory: everything except its objects and rows. */
-export type SmallParts = Omit<MachineView, "objects" | "rows">;
+export type InMemoryState = Omit<SnapshotStateView, "objects" | "rows">;
 
 export interface MachineOptions {
   /** The cache of decoded objects, which the state machines of an app share. Default: a small, unshared cache. */
@@ -91,7 +91,7 @@ export interface MachineOptions {
 }
 
 /** Writes a snapshot in pieces. The host's sink yields to the event loop at each write, so that other work can run. */
-export async function writeSnapshot(view: MachineView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
+export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {
     signal.throwIfAborted();
@@ -177,16 +177,16 @@ export function readRow(r: ValueReader): Entry<string> {
 /** Reads one snapshot frame. `r` is a reader over `content`, whose bytes stay valid after the call. */
 type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 
-export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
+export type SnapshotReaders = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
 /** Reads the snapshot frame from `start` to `end` in `bytes`. It must check that it consumes exactly that range. */
 type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 
 /**
- * Like `SnapshotParts`, but with `objectFrame` instead of `object`, which avoids allocating a view and a reader for
+ * Like `SnapshotReaders`, but with `objectFrame` instead of `object`, which avoids allocating a view and a reader for
  * each object.
  */
-export type BulkParts = Omit<SnapshotParts, "object"> & { readonly objectFrame: ReadFrame };
+export type BulkSnapshotReaders = Omit<SnapshotReaders, "object"> & { readonly objectFrame: ReadFrame };
 
 /**
  * Reads a snapshot, passes each frame to its reader in `parts`, and returns the header. Throws MalformedError if the
@@ -195,7 +195,7 @@ export type BulkParts = Omit<SnapshotParts, "object"> & { readonly objectFrame: 
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
-  parts: SnapshotParts | BulkParts,
+  parts: SnapshotReaders | BulkSnapshotReaders,
 ): Promise<SnapshotHead> {
   let version = 0;
   const framed =
@@ -294,7 +294,7 @@ export class SnapshotFrames {
     this.#head = head;
     this.#open = SECTIONS.filter((section) => head[section].length > 0).map((section) => {
       const left = head[section].length;
-      return { section, left, isCounted: left !== UNCOUNTED.length };
+      return { section, left, isCounted: left !== UNKNOWN_FRAME_COUNT.length };
     });
     this.#listener.onHead(head);
   }

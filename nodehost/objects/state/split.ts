@@ -16,7 +16,7 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
-import { areChildren, type ChildShard, type RetireOrder } from "../../../shared/objects/split.js";
+import { areValidChildShards, type ChildShard, type RetireStepRequest } from "../../../shared/objects/split.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Result } from "../../rsm/state-machine.js";
@@ -68,7 +68,7 @@ export const NEVER_SPLIT: SplitState = {
 };
 
 /** The result of an entry that a frozen shard has refused. It has changed nothing. */
-export const FROZEN: Result = { value: OUTCOMES_MAX + 2 };
+export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_MAX + 2 };
 
 /**
  * An offset that is added to the parent's replica ids when a child inherits effect claims and version announcements, so
@@ -80,14 +80,14 @@ const INHERITED_RUNNER = 2 ** 52;
  * True if an entry delivers messages that the shard has sent to itself while it empties its outbox for a split. `r`
  * must be positioned at the id of the sending shard, and is not advanced.
  */
-export function isOwnDelivery(split: SplitState, r: ValueReader): boolean {
+export function isDeliveryToSelf(split: SplitState, r: ValueReader): boolean {
   const { offset } = r;
   const from = r.varint();
   r.seek(offset);
-  return takesMessagesOf(split, from);
+  return acceptsMessagesFrom(split, from);
 }
 
-export function takesMessagesOf({ phase, shardId }: SplitState, from: ShardId): boolean {
+export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardId): boolean {
   return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
 }
 
@@ -104,7 +104,7 @@ export function afterSplitStep(split: SplitState, kind: number, r: ValueReader, 
     if (splitId === split.splitId || isPaused) return split;
     return { ...open, phase: SplitPhase.Draining, shardId };
   }
-  if (!areChildren(children)) throw new MalformedError("a shard cannot be retired without its two children");
+  if (!areValidChildShards(children)) throw new MalformedError("a shard cannot be retired without its two children");
   if (!isSealedBy(split, splitId)) return split;
   return { ...NEVER_SPLIT, splitId, phase: SplitPhase.Retired, sealedIndex: split.sealedIndex, children };
 }
@@ -124,11 +124,11 @@ export function childOf({ children }: SplitState, key: string): ShardId {
 }
 
 /** Converts the id of a parent's replica, or of an earlier ancestor's, to the id under which a child stores it. */
-export function inheritedRunner(replicaId: number): number {
-  return replicaId === 0 || isInherited(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;
+export function toInheritedReplicaId(replicaId: number): number {
+  return replicaId === 0 || isInheritedReplicaId(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;
 }
 
-export function isInherited(runner: number): boolean {
+export function isInheritedReplicaId(runner: number): boolean {
   return runner >= INHERITED_RUNNER;
 }
 
@@ -140,7 +140,7 @@ export function thawEntry(splitId: number): Uint8Array {
   return beginEntry(EntryKind.Thaw).varint(splitId).finish();
 }
 
-export function retireEntry({ splitId, children }: RetireOrder): Uint8Array {
+export function retireEntry({ splitId, children }: RetireStepRequest): Uint8Array {
   return writeChildren(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
 }
 
@@ -154,7 +154,7 @@ export function writeSplit(w: ValueWriter, split: SplitState): ValueWriter {
 export function readSplit(r: ValueReader): SplitState {
   const [splitId, phase, shardId, sealedIndex] = [r.varint(), r.u8(), r.varint(), r.varint()];
   const [announced, children] = [readAnnouncements(r), readChildren(r)];
-  const hasChildren = phase === SplitPhase.Retired ? areChildren(children) : children.length === 0;
+  const hasChildren = phase === SplitPhase.Retired ? areValidChildShards(children) : children.length === 0;
   if (splitId === 0 || !hasChildren || phase > SplitPhase.Born)
     throw new MalformedError(`split ${splitId} cannot be in phase ${phase} with ${children.length} children`);
   const sealedLevel = phase === SplitPhase.Sealed && !r.isAtEnd ? r.varint() : LEVEL_4;

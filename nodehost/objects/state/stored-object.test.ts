@@ -4,14 +4,18 @@ import { test } from "node:test";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { fc } from "../../../test/kit/fast-check.js";
-import { encodedObjectReader, readObject, Stored, writeObject } from "./stored-object.js";
+import { encodedObjectReader, readObject, StoredObject, writeObject } from "./stored-object.js";
 
 const REFS = { collections: [], entries: ["entry"], incarnation: 3, baseVersion: 2 };
 const text = fc.constantFrom("", "a", "ü", "nine char", "x".repeat(127), "x".repeat(128));
 const value = fc.anything({ key: text, values: [text, fc.maxSafeInteger(), fc.uint8Array()], maxDepth: 2 });
 const frame = fc.tuple(text, text, value, fc.boolean()).map(([type, key, item, hasRefs]) => {
   // With this size, `readObject` decodes the state.
-  const stored = new Stored({ type, key, revision: 300, version: 1, size: 10_000 }, [item], hasRefs ? REFS : undefined);
+  const stored = new StoredObject(
+    { type, key, revision: 300, version: 1, size: 10_000 },
+    [item],
+    hasRefs ? REFS : undefined,
+  );
   return writeObject(new ValueWriter(), stored).take();
 });
 

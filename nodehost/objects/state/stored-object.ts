@@ -9,7 +9,7 @@
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { mix32 } from "../../../shared/codec/mix.js";
-import { readTree, skipTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { readTree, type StateContainer, skipTree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { memoryOf } from "../table/heap-size.js";
 import type { ObjectKind } from "../table/object-table.js";
 import { type Entry, latin1Of, type ValueKind } from "../table/port.js";
@@ -17,7 +17,7 @@ import { type Entry, latin1Of, type ValueKind } from "../table/port.js";
 /** A state up to this size stays encoded until it is used. A larger one gains little from that. */
 const LAZY_BYTES_MAX = 4_096;
 
-type Head = Pick<Stored, "type" | "key" | "revision" | "version" | "size">;
+type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">;
 
 /**
  * One object at one revision. Never changed, apart from the cached hash and the form of its state.
@@ -25,11 +25,11 @@ type Head = Pick<Stored, "type" | "key" | "revision" | "version" | "size">;
  * A class, because V8 pretenures literals: once most objects of one literal have survived, as in a load, it creates all
  * later ones in the old generation. Each revision would then keep its state alive until a full collection.
  */
-export class Stored {
+export class StoredObject {
   readonly type: string;
   readonly key: string;
   /** The state, or its encoding with one character per byte until `state` is first read. */
-  content: Tree | string;
+  content: StateContainer | string;
   readonly revision: number;
   /** Version of the definition that wrote the state. */
   readonly version: number;
@@ -41,7 +41,7 @@ export class Stored {
   readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
 
-  constructor(head: Head, content: Tree | string, refs?: ObjectRefs) {
+  constructor(head: Head, content: StateContainer | string, refs?: ObjectRefs) {
     this.type = head.type;
     this.key = head.key;
     this.content = content;
@@ -51,7 +51,7 @@ export class Stored {
     this.refs = refs;
   }
 
-  get state(): Tree {
+  get state(): StateContainer {
     if (typeof this.content === "string") this.content = readTree(readerOf(this.content));
     return this.content;
   }
@@ -91,19 +91,19 @@ export interface CollectionHead {
  * Returns the type version that is assumed for the object's rows and tasks that store no version themselves. It is the
  * version that the object had when it got its first row or task, or when its shard reached feature level 4.
  */
-export function baseVersionOf(stored: Stored): number {
+export function baseVersionOf(stored: StoredObject): number {
   return stored.refs?.baseVersion || stored.version;
 }
 
-export function collectionOf(stored: Stored | undefined, name: string): CollectionHead | undefined {
+export function collectionOf(stored: StoredObject | undefined, name: string): CollectionHead | undefined {
   return stored?.refs?.collections.find((head) => head.name === name);
 }
 
-export function writeObject(w: ValueWriter, stored: Stored): ValueWriter {
+export function writeObject(w: ValueWriter, stored: StoredObject): ValueWriter {
   return writeBody(w.text(stored.type).text(stored.key), stored);
 }
 
-function writeBody(w: ValueWriter, { revision, version, size, content, refs }: Stored): ValueWriter {
+function writeBody(w: ValueWriter, { revision, version, size, content, refs }: StoredObject): ValueWriter {
   w.varint(revision).varint(version).varint(size);
   if (typeof content === "string") w.rawLatin1(content);
   else w.exact(content);
@@ -122,7 +122,7 @@ function writeBody(w: ValueWriter, { revision, version, size, content, refs }: S
  * Reads an object, which must be the rest of the input. `shared` interns the type name, so that objects share one
  * string.
  */
-export function readObject(r: ValueReader, shared: (type: string) => string): Stored {
+export function readObject(r: ValueReader, shared: (type: string) => string): StoredObject {
   return readBody(r, shared(r.text()), r.text());
 }
 
@@ -177,10 +177,10 @@ export function hashOfObject(content: Uint8Array): number {
   return mix32(crc32(content));
 }
 
-function readBody(r: ValueReader, type: string, key: string): Stored {
+function readBody(r: ValueReader, type: string, key: string): StoredObject {
   const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
   const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readTree(r);
-  return new Stored(head, content, r.isAtEnd ? undefined : readRefs(r));
+  return new StoredObject(head, content, r.isAtEnd ? undefined : readRefs(r));
 }
 
 function readEncodedState(r: ValueReader): string {
@@ -199,14 +199,14 @@ function readHead(r: ValueReader): CollectionHead {
   return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
 }
 
-/** The heap of a `Stored` itself: a header of three words, and its fields. */
+/** The heap of a `StoredObject` itself: a header of three words, and its fields. */
 const STORED_BYTES = 88;
 
 /**
  * Returns the functions with which a table encodes, hashes and measures objects. A hash is calculated on demand, and at
  * most once per revision.
  */
-export function objectKind(): ObjectKind<Stored> {
+export function objectKind(): ObjectKind<StoredObject> {
   const [w, name] = [new ValueWriter(), new ValueWriter()];
   const names = new Set<string>();
   return {

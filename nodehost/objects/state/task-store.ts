@@ -16,13 +16,13 @@ import {
   type Effect,
   type Envelope,
   type ExtensionFields,
-  effectOf,
-  isOfEffect,
+  effectNameOfTask,
+  isEffectOrResult,
   type NewTask,
   plainMessage,
   readExtension,
-  shownName,
   TaskKind,
+  taskDisplayName,
   writeExtension,
 } from "./task.js";
 
@@ -71,7 +71,7 @@ export interface TaskListener {
 }
 
 /** Derives the provenance of a task that was stored without one. Returns undefined below feature level 4. */
-export type OldProvenance = (task: NewTask, dueMs: number) => Provenance | undefined;
+export type LegacyProvenanceFactory = (task: NewTask, dueMs: number) => Provenance | undefined;
 
 export class TaskStore {
   readonly #tasks = new Map<number, Task>();
@@ -82,7 +82,7 @@ export class TaskStore {
   /** The ids of the tasks that are removed together with their object, by the object's incarnation. */
   readonly #owned = new Map<number, Set<number>>();
   readonly #listener: TaskListener | undefined;
-  readonly #oldProvenance: OldProvenance | undefined;
+  readonly #oldProvenance: LegacyProvenanceFactory | undefined;
   readonly effectBudget = new EffectBudget();
   readonly #stopped = new Set<Task>();
   readonly #failing = new Map<string, FailingMethod>();
@@ -96,7 +96,7 @@ export class TaskStore {
   readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
 
-  constructor(listener?: TaskListener, oldProvenance?: OldProvenance) {
+  constructor(listener?: TaskListener, oldProvenance?: LegacyProvenanceFactory) {
     this.#oldProvenance = oldProvenance;
     this.#listener = listener;
   }
@@ -211,7 +211,7 @@ export class TaskStore {
     this.#tasks.delete(id);
     this.suspects.delete(id);
     this.#track(task, -1);
-    if (isOfEffect(task)) this.#listener?.onEffectGone(task);
+    if (isEffectOrResult(task)) this.#listener?.onEffectGone(task);
     return task;
   }
 
@@ -235,11 +235,11 @@ export class TaskStore {
       case TaskKind.Message:
       case TaskKind.Ask:
       case TaskKind.Reply:
-        if (task.failures > 0) this.#parkedBytes += change * bytesOf(task);
-        else this.#messageBytes += change * bytesOf(task);
+        if (task.failures > 0) this.#parkedBytes += change * taskSizeBytes(task);
+        else this.#messageBytes += change * taskSizeBytes(task);
         break;
       case TaskKind.Alarm:
-        setOrDelete(this.#alarms, objectOf(task), task, change);
+        setOrDelete(this.#alarms, objectIdOf(task), task, change);
         break;
       case TaskKind.Timer:
       case TaskKind.Expiry:
@@ -249,7 +249,12 @@ export class TaskStore {
       case TaskKind.Result: {
         const resultBytes = task.kind === TaskKind.Result ? task.completion.value.length : 0;
         this.#effects += change;
-        this.effectBudget.charge(task.incarnation, effectNameOf(task), change * bytesOf(task), change * resultBytes);
+        this.effectBudget.charge(
+          task.incarnation,
+          qualifiedEffectName(task),
+          change * taskSizeBytes(task),
+          change * resultBytes,
+        );
         break;
       }
       default:
@@ -271,7 +276,7 @@ export class TaskStore {
     if (isMessage(task)) {
       this.#parked += change;
       this.errorChars.messages += change * task.error.length;
-    } else if (isOfEffect(task)) this.errorChars.effects += change * task.error.length;
+    } else if (isEffectOrResult(task)) this.errorChars.effects += change * task.error.length;
     if (isStopped(task) && change > 0) this.#stopped.add(task);
     else this.#stopped.delete(task);
 
@@ -330,8 +335,8 @@ function isOwned(task: Task): task is Exclude<Extract<Task, { incarnation: numbe
 }
 
 /** Type and name of the effect to which a task belongs. */
-export function effectNameOf(task: Pick<Message, "type" | "name">): string {
-  return `${task.type} ${effectOf(task)}`;
+export function qualifiedEffectName(task: Pick<Message, "type" | "name">): string {
+  return `${task.type} ${effectNameOfTask(task)}`;
 }
 
 export function isStopped({ dueMs, failures }: Task): boolean {
@@ -343,17 +348,17 @@ export function awaitsVersion({ dueMs, failures }: Task): boolean {
 }
 
 /** Identifies an object within its shard. */
-export function objectOf({ type, key }: Pick<Message, "type" | "key">): string {
+export function objectIdOf({ type, key }: Pick<Message, "type" | "key">): string {
   return `${type} ${key}`;
 }
 
 /** Returns "type.method" for a task, for use in logs and error messages. */
-export function methodOf({ type, name }: Pick<Message, "type" | "name">): string {
-  return `${type}.${shownName(name)}`;
+export function qualifiedMethodName({ type, name }: Pick<Message, "type" | "name">): string {
+  return `${type}.${taskDisplayName(name)}`;
 }
 
 /** Approximate size, in memory and in an entry. It decides how many timers an entry fires, so it must not change. */
-export function bytesOf(task: Omit<ExtensionFields, "type" | "name">): number {
+export function taskSizeBytes(task: Omit<ExtensionFields, "type" | "name">): number {
   const { key, args, label = "", asker, completion } = task;
   const chars = key.length + label.length + (asker?.key.length ?? 0);
   return MESSAGE_BYTES + 3 * chars + args.length + (completion?.value.length ?? 0);

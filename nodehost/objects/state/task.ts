@@ -120,12 +120,12 @@ export function plainMessage({ type, key, name, args }: Message, provenance?: Pr
 }
 
 /** True for a plain message without provenance, which is encoded in the format of Drumline 0.2. */
-export function isBare({ kind, provenance }: Envelope): boolean {
+export function isLegacyMessage({ kind, provenance }: Envelope): boolean {
   return kind === TaskKind.Message && provenance === undefined;
 }
 
 /** Returns the name of a task's method for display: "alarm" for an alarm, whose stored name is empty. */
-export function shownName(name: string): string {
+export function taskDisplayName(name: string): string {
   return name === ALARM ? "alarm" : name;
 }
 
@@ -133,7 +133,7 @@ export function shownName(name: string): string {
  * Returns the effect's name from a task name. For example, "charge.run", "charge.done" and "charge.failed" give
  * "charge".
  */
-export function effectOf({ name }: Pick<Message, "name">): string {
+export function effectNameOfTask({ name }: Pick<Message, "name">): string {
   return name.slice(0, name.lastIndexOf("."));
 }
 
@@ -142,7 +142,7 @@ export function isEffect<Given extends NewTask>(task: Given): task is Extract<Gi
 }
 
 /** True for an effect, and for its result. */
-export function isOfEffect<Given extends NewTask>(task: Given): task is Extract<Given, Effect | Result> {
+export function isEffectOrResult<Given extends NewTask>(task: Given): task is Extract<Given, Effect | Result> {
   return task.kind === TaskKind.Effect || task.kind === TaskKind.Result;
 }
 
@@ -171,7 +171,7 @@ export function replyTo(ask: Ask, answer: Completion): Reply {
 
 export function resultOfEffect(effect: Effect, completion: Completion): Result {
   const { type, key, args, provenance, incarnation, label } = effect;
-  const name = `${effectOf(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
+  const name = `${effectNameOfTask(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
   return { kind: TaskKind.Result, type, key, name, args, provenance, incarnation, label, completion };
 }
 
@@ -246,7 +246,7 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
 
 export function writeEnvelope(w: ValueWriter, envelope: Envelope): ValueWriter {
   writeMessage(w, envelope);
-  return isBare(envelope) ? w.u8(TaskKind.Message) : writeExtension(w, envelope);
+  return isLegacyMessage(envelope) ? w.u8(TaskKind.Message) : writeExtension(w, envelope);
 }
 
 export function readPlainMessage(r: ValueReader): Envelope {

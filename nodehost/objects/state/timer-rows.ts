@@ -7,7 +7,7 @@
  *   held    incarnation, time, name → nothing. A timer that an import holds has this row instead of the one under `due`
  */
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
-import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
+import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, prefixRange } from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
@@ -75,12 +75,12 @@ export class TimerRows {
 
   /** The timers of one object in the order of their names, after the one named `after`. */
   *of(incarnation: number, limit: number, after?: string): Iterable<Timer> {
-    const range = under(encodeNumber(incarnation), { from: after === undefined ? "" : justAfter(after) });
+    const range = prefixRange(encodeNumber(incarnation), { from: after === undefined ? "" : justAfter(after) });
     for (const key of this.#rows.keys(TIMERS, range, limit)) yield readTimer(key, this.#rows.get(TIMERS, key) ?? "");
   }
 
   labelsOf(incarnation: number): string[] {
-    const keys = this.#rows.keys(TIMERS, under(encodeNumber(incarnation), {}), Number.POSITIVE_INFINITY);
+    const keys = this.#rows.keys(TIMERS, prefixRange(encodeNumber(incarnation), {}), Number.POSITIVE_INFINITY);
     return keys.map((key) => key.slice(NUMBER_CHARS));
   }
 
@@ -98,7 +98,7 @@ export class TimerRows {
    */
   release(incarnation: number, limit: number): number[] {
     const start = encodeNumber(incarnation);
-    return this.#rows.keys(HELD_TIMERS, under(start, {}), limit).map((key) => {
+    return this.#rows.keys(HELD_TIMERS, prefixRange(start, {}), limit).map((key) => {
       const dueMs = decodeNumber(key, NUMBER_CHARS);
       this.#rows.delete(HELD_TIMERS, key);
       this.#heldCount -= 1;

@@ -9,10 +9,10 @@
  * Invariant: while a type is being recounted, its counts cover exactly the objects before its `census` key. Otherwise
  * they cover all its objects.
  */
-import { justAfter, startingWith } from "../../../shared/objects/order.js";
+import { justAfter, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
+import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 
 const VERSIONS = "versions";
 /** The stored prefix of the rows that hold the progress of a recount. */
@@ -21,14 +21,14 @@ const RECOUNT = "census";
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
 export class VersionCounts {
-  readonly #objects: Table<Stored>;
+  readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;
   /**
    * The decoded rows under the prefix `census`: for each type that is being recounted, the first key not counted yet.
    */
   readonly #uncounted = new Map<string, string>();
 
-  constructor(objects: Table<Stored>, rows: Table<string>) {
+  constructor(objects: Table<StoredObject>, rows: Table<string>) {
     this.#objects = objects;
     this.#rows = rows;
     for (const type of rows.keys(RECOUNT, {}, Number.POSITIVE_INFINITY)) {
@@ -44,13 +44,13 @@ export class VersionCounts {
   /** The number of objects that a version above this one has written. */
   above(type: string, version: number): number {
     const prefix = `${type} `;
-    const names = this.#rows.keys(VERSIONS, startingWith(prefix), Number.POSITIVE_INFINITY);
+    const names = this.#rows.keys(VERSIONS, rangeWithPrefix(prefix), Number.POSITIVE_INFINITY);
     const newer = names.filter((name) => Number(name.slice(prefix.length)) > version);
     return newer.reduce((sum, name) => sum + Number(this.#rows.get(VERSIONS, name)), 0);
   }
 
   /** Updates the counts when an object changes its version. Version 0 stands for an object that does not exist. */
-  move({ type, key }: Stored, from: number, to: number): void {
+  move({ type, key }: StoredObject, from: number, to: number): void {
     const first = this.#uncounted.get(type);
     if (first !== undefined && key >= first) return;
     this.#add(type, from, -1);

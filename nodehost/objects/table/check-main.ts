@@ -1,7 +1,7 @@
 /** The child process that checks the records of a DiskStore in use (nodehost/lmdb/live-check.ts). */
 
 import { decodeValue } from "../../../shared/objects/value.js";
-import { checkAsChild, type RecordChecker } from "../../lmdb/index.js";
+import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
 import { countOf, type Summary } from "./disk-store.js";
 import { decodeRecord } from "./records.js";
 
@@ -34,4 +34,4 @@ class StoreChecker implements RecordChecker {
   }
 }
 
-await checkAsChild(() => new StoreChecker());
+await runCheckChildProcess(() => new StoreChecker());

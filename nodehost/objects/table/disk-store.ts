@@ -16,21 +16,21 @@ import {
   isMostlyFree,
   type LmdbRewrite,
   LmdbWriter,
+  lmdbPageUsage,
   type OpenOptions,
   openCheckedLmdb,
   POOLED_VALUES,
-  pagesOf,
   type RewriteQueue,
   usedBytesOf,
 } from "../../lmdb/index.js";
 import { DiskTable, type Totals } from "./disk-table.js";
 import type { ValueKind } from "./port.js";
-import { nameOf, type OnDamage, Records } from "./records.js";
+import { type CorruptionHandler, encodeRecordName, Records } from "./records.js";
 import type { SlotCache } from "./slot-cache.js";
 
 const VERSION = 1;
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
-const SUMMARY = nameOf(0, "", "");
+const SUMMARY = encodeRecordName(0, "", "");
 /** The number of records that are checked before yielding to the event loop. */
 const CHECKED_RECORDS = 2_000;
 /**
@@ -76,7 +76,7 @@ export class DiskStore {
   /** `usedBytes` after the last commit. */
   #committedBytes: number;
 
-  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: OnDamage) {
+  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: CorruptionHandler) {
     this.#lmdb = lmdb;
     this.#writer = new LmdbWriter(lmdb.directory, lmdb.mark);
     this.#committedBytes = this.usedBytes;
@@ -88,7 +88,12 @@ export class DiskStore {
    * Opens the store, and verifies all records only if the file is marked as unclean. Rejects with DL_ERR_LOGDB_CORRUPT,
    * DL_ERR_VERSION or DL_ERR_DISK_FULL.
    */
-  static open(directory: string, cache: SlotCache, onDamage: OnDamage, open = lmdbOpener({})): Promise<DiskStore> {
+  static open(
+    directory: string,
+    cache: SlotCache,
+    onDamage: CorruptionHandler,
+    open = lmdbOpener({}),
+  ): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
       await store.#read();
@@ -103,7 +108,7 @@ export class DiskStore {
 
   /** True if deletions have left so many free pages that the file takes more changes without growing. */
   get hasFreePages(): boolean {
-    const { bytes, usedBytes } = pagesOf(this.#lmdb.db);
+    const { bytes, usedBytes } = lmdbPageUsage(this.#lmdb.db);
     return bytes - usedBytes - this.changedBytes >= Math.max(KEPT_FREE.bytes, KEPT_FREE.share * bytes);
   }
 

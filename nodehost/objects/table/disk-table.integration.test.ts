@@ -6,7 +6,7 @@ import { runInNewContext } from "node:vm";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { objectKind, ROW_KIND, Stored } from "../state/stored-object.js";
+import { objectKind, ROW_KIND, StoredObject } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { Records } from "./records.js";
 import { SlotCache } from "./slot-cache.js";
@@ -115,7 +115,7 @@ for (const [name, make] of Object.entries(SHAPES)) {
     const written = writer.table(objectKind());
     for (let n = 0; n < count; n++) {
       const [key, state] = [keyOf(n), { value: make(n) }];
-      const stored = new Stored({ type: "t", key, revision: 1, version: 1, size: 0 }, state);
+      const stored = new StoredObject({ type: "t", key, revision: 1, version: 1, size: 0 }, state);
       written.set("t", key, stored);
     }
     await writer.write();

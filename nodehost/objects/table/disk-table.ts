@@ -8,11 +8,11 @@
  */
 
 import type { KeyRange } from "../../../shared/objects/order.js";
-import { firstOf, merged, SortedKeys } from "../../../shared/sorted-keys.js";
+import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { loadedPageBytes } from "../../../shared/types/change-budget.js";
 import { KeyGaps } from "./key-gaps.js";
 import { type Entry, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
-import { NameReader, nameOf, type Records, type StoredRecord } from "./records.js";
+import { encodeRecordName, NameReader, type Records, type StoredRecord } from "./records.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
@@ -86,7 +86,7 @@ class Slot<Value> extends CachedSlot {
   }
 }
 
-export interface TablePlace {
+export interface DiskTableBacking {
   /** The table's number, which is the first byte of its LMDB keys. */
   readonly number: number;
   readonly records: Records;
@@ -94,7 +94,7 @@ export interface TablePlace {
 }
 
 export class DiskTable<Value> implements Table<Value> {
-  readonly #place: TablePlace;
+  readonly #place: DiskTableBacking;
   readonly #kind: ValueKind<Value>;
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #changed = new Set<Slot<Value>>();
@@ -104,7 +104,7 @@ export class DiskTable<Value> implements Table<Value> {
   #loadedPageBytes = 0;
   #sum: number;
 
-  constructor(place: TablePlace, kind: ValueKind<Value>, { counts, sum }: Totals) {
+  constructor(place: DiskTableBacking, kind: ValueKind<Value>, { counts, sum }: Totals) {
     this.#place = place;
     this.#kind = kind;
     this.#sum = sum;
@@ -147,7 +147,7 @@ export class DiskTable<Value> implements Table<Value> {
    * the table until the next `write` is durable. The caller must not modify the bytes afterwards.
    */
   load({ prefix, key, value: body }: Entry<Uint8Array>, hash: number): void {
-    this.#loaded.push({ name: nameOf(this.#place.number, prefix, key), hash, body });
+    this.#loaded.push({ name: encodeRecordName(this.#place.number, prefix, key), hash, body });
     this.#prefix(prefix).count += 1;
     this.#sum = (this.#sum + hash) | 0;
     this.#changedBytes += CHANGE_BYTES + key.length + body.length;
@@ -173,7 +173,10 @@ export class DiskTable<Value> implements Table<Value> {
       read: (rest: KeyRange) => records.keys(number, prefix, rest),
       isHidden: (key: string) => found.slots.has(key) && found.slots.get(key)?.value === undefined,
     };
-    return firstOf(merged(found.gaps.scan(source, range), found.added.within(range), range.reverse), limit);
+    return takeFirstKeys(
+      mergeSortedKeys(found.gaps.scan(source, range), found.added.within(range), range.reverse),
+      limit,
+    );
   }
 
   counts(): Map<string, number> {
@@ -182,7 +185,7 @@ export class DiskTable<Value> implements Table<Value> {
 
   prefetch(prefix: string, key: string): Promise<void> | undefined {
     if (this.#prefixes.get(prefix)?.slots.has(key) !== false || !this.#place.records.isCold) return undefined;
-    return this.#place.records.prefetch(nameOf(this.#place.number, prefix, key));
+    return this.#place.records.prefetch(encodeRecordName(this.#place.number, prefix, key));
   }
 
   view(): TableView {
@@ -242,7 +245,7 @@ export class DiskTable<Value> implements Table<Value> {
     const written = Array.from(this.#changed, (slot) => {
       const { prefix, key, value, hash } = slot;
       const body = value === undefined ? undefined : this.#kind.encode(value);
-      records.write(nameOf(number, prefix.name, key), body && { hash, body });
+      records.write(encodeRecordName(number, prefix.name, key), body && { hash, body });
       slot.encodedBytes = body?.length ?? 0;
       return { slot, value };
     });
@@ -291,7 +294,7 @@ export class DiskTable<Value> implements Table<Value> {
     }
     const { number, records, cache } = this.#place;
     const slot = new Slot(prefix, key);
-    const record = records.get(nameOf(number, prefix.name, key));
+    const record = records.get(encodeRecordName(number, prefix.name, key));
     if (record !== undefined) {
       slot.value = this.#kind.decode(prefix.name, key, record.body);
       slot.hashed = slot.value;

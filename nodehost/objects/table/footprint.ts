@@ -1,5 +1,5 @@
 /** The memory that values take in their stored form, and its totals for a table. */
-import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
+import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
 
 /**
  * The heap overhead of an entry besides its value and the characters of its key: its slots in the map and the sorted
@@ -32,7 +32,7 @@ export class Footprints implements Footprint {
   addString(length: number, sign: number): void {
     this.encodedBytes += sign * length;
     this.heapBytes += sign * length;
-    this.gapBytes += sign * pageGapOf(length);
+    this.gapBytes += sign * wastedPageBytes(length);
   }
 
   add(footprint: Footprint, sign: number): void {

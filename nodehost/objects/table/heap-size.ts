@@ -4,7 +4,7 @@
  */
 import { isBytes } from "../../../shared/kinds.js";
 import { isDictionary, isIndex, isMap, isPlain, isSet, type Plain } from "../../../shared/objects/value-kinds.js";
-import { type MemoryUse, pageGapOf } from "../../../shared/types/heap.js";
+import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
 
 const WORD = 8;
 /** Header of a string, a bigint or a backing store. */
@@ -75,7 +75,7 @@ function heapSizeOf(value: unknown, tally: Tally): number {
 }
 
 function inOnePiece(bytes: number, tally: Tally): number {
-  tally.gapBytes += pageGapOf(bytes);
+  tally.gapBytes += wastedPageBytes(bytes);
   return bytes;
 }
 

@@ -1,9 +1,9 @@
 /** A table of objects gives the same values, views and hashes with any budget, and knows what it takes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeValue, EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import { decodeValue, EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { objectKind, ROW_KIND, Stored } from "../state/stored-object.js";
+import { objectKind, ROW_KIND, StoredObject } from "../state/stored-object.js";
 import { ObjectTable } from "./object-table.js";
 import { RowTable } from "./row-table.js";
 import { SlotCache } from "./slot-cache.js";
@@ -29,11 +29,11 @@ function open(cacheBytes: number) {
 }
 
 /** `size` is the bound that the changes of the object have added up to. */
-function storedOf(key: string, state: Tree, size = encodeWith(state, "", EXACT).length): Stored {
-  return new Stored({ type: "a", key, revision: 1, version: 1, size }, state);
+function storedOf(key: string, state: StateContainer, size = encodeWith(state, "", EXACT).length): StoredObject {
+  return new StoredObject({ type: "a", key, revision: 1, version: 1, size }, state);
 }
 
-function put(table: ObjectTable<Stored>, key: string, state: Tree, size?: number): void {
+function put(table: ObjectTable<StoredObject>, key: string, state: StateContainer, size?: number): void {
   table.set("a", key, storedOf(key, state, size));
 }
 
@@ -41,7 +41,7 @@ function assertNear(bytes: number, expected: number): void {
   assert.ok(Math.abs(bytes - expected) < 0.1 * expected, `${bytes}, expected about ${expected}`);
 }
 
-const STATES: readonly ((n: number) => Tree)[] = [
+const STATES: readonly ((n: number) => StateContainer)[] = [
   (n) => ({ z: n, 7: -0, a: undefined, 3: [1.5, null] }),
   (n) => ({ text: "é😀\ud800".repeat(n), at: new Date(n), big: -BigInt(n) }),
   (n) => ({ map: new Map([[n, new Set(["b", "a"])]]), dictionary: Object.assign(Object.create(null), { y: 1, x: 2 }) }),
@@ -53,7 +53,7 @@ const STATES: readonly ((n: number) => Tree)[] = [
 for (const cacheBytes of [0, 20_000, 64 * MIB]) {
   test(`with a budget of ${cacheBytes} bytes it agrees with a Map, and its views and hashes ignore later changes`, async () => {
     const { table, cache } = open(cacheBytes);
-    const [random, model, kind] = [seededRandom(1), new Map<string, Stored>(), objectKind()];
+    const [random, model, kind] = [seededRandom(1), new Map<string, StoredObject>(), objectKind()];
     const lineOf = (key: string, bytes: Uint8Array): string => `${key} ${Buffer.from(bytes).toString("hex")}`;
     for (let round = 0; round < 20; round++) {
       const [before, view, hash] = [new Map(model), table.view(), table.hash()];
@@ -141,7 +141,7 @@ test("an object whose string would take more heap stays a tree, whether it is ev
     [{ text: "語".repeat(100_000) }, 200_000, 0],
   ] as const) {
     const [changed, loaded] = [open(0), open(0)];
-    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT)) as Tree);
+    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT)) as StateContainer);
     changed.cache.tidy();
     for (const entry of changed.table.view()) loaded.table.load(entry, heapBytes);
     for (const { table, cache } of [changed, loaded]) {

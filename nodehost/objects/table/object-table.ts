@@ -11,8 +11,8 @@
  */
 
 import type { NextStep } from "../../../shared/scheduling/sliced.js";
-import { firstOf, type KeyRange, merged, SortedKeys } from "../../../shared/sorted-keys.js";
-import { pageGapOf } from "../../../shared/types/heap.js";
+import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
+import { wastedPageBytes } from "../../../shared/types/heap.js";
 import { type Footprint, Footprints } from "./footprint.js";
 import { Pages } from "./pages.js";
 import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
@@ -295,7 +295,7 @@ export class ObjectTable<Value> implements Table<Value> {
   keys(prefix: string, range: KeyRange, limit: number): string[] {
     const found = this.#prefixes.get(prefix);
     if (found === undefined) return [];
-    return firstOf(merged(found.pages.keys(range), found.unpaged.within(range), range.reverse), limit);
+    return takeFirstKeys(mergeSortedKeys(found.pages.keys(range), found.unpaged.within(range), range.reverse), limit);
   }
 
   counts(): Map<string, number> {
@@ -420,5 +420,5 @@ function encodedBytesOf(resting: number | Footprint): number {
 }
 
 function stringBytesOf(length: number): number {
-  return length + pageGapOf(length);
+  return length + wastedPageBytes(length);
 }

@@ -7,7 +7,7 @@
  *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
  *   value  u32 CRC of the key and the rest, i32 hash of the entry; for a long name u32 length and the name; the body
  *
- * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, through `OnDamage`.
+ * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, through `CorruptionHandler`.
  */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
@@ -40,7 +40,7 @@ export interface StoredRecord {
   readonly body: Uint8Array;
 }
 
-export function nameOf(table: number, prefix: string, key: string): Buffer {
+export function encodeRecordName(table: number, prefix: string, key: string): Buffer {
   const bytes = Buffer.allocUnsafe(2 + 3 * (prefix.length + key.length));
   bytes[0] = table;
   const end = writeUnits(prefix, bytes, 1);
@@ -115,11 +115,11 @@ function keyOf(name: Buffer): Buffer {
 }
 
 /** Receives the error of each read that hits corrupt data, and returns the error to throw. */
-export type OnDamage = (error: OpError) => OpError;
+export type CorruptionHandler = (error: OpError) => OpError;
 
 export class Records {
   readonly #lmdb: CheckedLmdb;
-  readonly #onDamage: OnDamage;
+  readonly #onDamage: CorruptionHandler;
   readonly #prefetcher: Prefetcher;
   /** Counts the records that `all` has read. */
   #scanned = 0;
@@ -128,7 +128,7 @@ export class Records {
   /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
   areDiscarded = false;
 
-  constructor(lmdb: CheckedLmdb, onDamage: OnDamage) {
+  constructor(lmdb: CheckedLmdb, onDamage: CorruptionHandler) {
     this.#lmdb = lmdb;
     this.#onDamage = onDamage;
     this.#prefetcher = new Prefetcher(lmdb.db);
@@ -184,9 +184,9 @@ export class Records {
   /** The keys of one prefix, in the order of the range. */
   *keys(table: number, prefix: string, { from = "", to, reverse = false }: KeyRange): Generator<string> {
     if (this.areDiscarded) return;
-    const start = nameOf(table, prefix, "");
-    const low = nameOf(table, prefix, from);
-    const high = to === undefined ? Buffer.concat([start, Buffer.of(HIGHEST)]) : nameOf(table, prefix, to);
+    const start = encodeRecordName(table, prefix, "");
+    const low = encodeRecordName(table, prefix, from);
+    const high = to === undefined ? Buffer.concat([start, Buffer.of(HIGHEST)]) : encodeRecordName(table, prefix, to);
     const last =
       high.length <= NAME_BYTES
         ? high

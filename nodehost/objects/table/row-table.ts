@@ -1,6 +1,6 @@
 /** A table in memory whose values are strings with one character per byte. */
 
-import { firstOf, type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
+import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { type Footprint, Footprints } from "./footprint.js";
 import type { Table, TableView, ValueKind } from "./port.js";
 
@@ -58,7 +58,7 @@ export class RowTable implements Table<string> {
   }
 
   keys(prefix: string, range: KeyRange, limit: number): string[] {
-    return firstOf(this.#prefixes.get(prefix)?.order.within(range) ?? [], limit);
+    return takeFirstKeys(this.#prefixes.get(prefix)?.order.within(range) ?? [], limit);
   }
 
   counts(): Map<string, number> {

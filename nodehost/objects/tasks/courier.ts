@@ -9,20 +9,20 @@
  */
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { Receipt } from "../../../shared/objects/operations.js";
-import { type ClosedTarget, type Delay, operationCall } from "../../../shared/objects/operations.js";
+import type { DeliveryReceipt } from "../../../shared/objects/operations.js";
+import { type BackpressureTarget, type Delay, operationCall } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { BackgroundJob } from "../run/background-job.js";
-import { closedReason, Sender } from "../run/backpressure.js";
+import { overloadedTargetReason, SenderKind } from "../run/backpressure.js";
 import { mayRun } from "../run/gate.js";
-import { FULL_LINKS_MAX, heapHint } from "../run/heap-budgets.js";
-import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { heapHint, OUTBOX_BUDGET_FACTOR } from "../run/heap-budgets.js";
+import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
 import { type SentMessage, sentAtMs } from "../state/outbox.js";
 import { type Envelope, TaskKind } from "../state/task.js";
-import { bytesOf } from "../state/task-store.js";
+import { taskSizeBytes } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";
 
 /** Maximum size of a batch. A single message is always smaller. */
@@ -48,12 +48,12 @@ interface Link {
   readonly queue: SentMessage[];
   readonly job: BackgroundJob;
   bytes: number;
-  closed: readonly ClosedTarget[];
+  closed: readonly BackpressureTarget[];
   /** The error of the last delivery; "" if it succeeded. */
   error: string;
 }
 
-export class Courier {
+export class OutboxSender {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
   readonly #inbox: Inbox;
@@ -86,10 +86,10 @@ export class Courier {
     this.#unrouted = undefined;
   }
 
-  /** Says why there is no capacity for this message; undefined if there is. `sender` is a `Sender`. */
+  /** Says why there is no capacity for this message; undefined if there is. `sender` is a `SenderKind`. */
   blockReason(message: Envelope, sender: number): string | undefined {
     const { machine, peers, shardId, budgets } = this.#replica;
-    const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
+    const factor = sender === SenderKind.Caller ? 1 : sender === SenderKind.Reply ? REPLY_FACTOR : TASK_FACTOR;
     const outboxMax = budgets.bytesMax("outbox");
     const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
@@ -97,8 +97,8 @@ export class Courier {
     // keep up with them must not ask for more. A task is refused only for failed messages, not for waiting ones,
     // because those may be waiting for this very task.
     const closed =
-      asker && this.#inbox.closed().filter(({ stops }) => sender === Sender.Caller || stops === Sender.Task);
-    const own = closed && closedReason(closed, asker, sender);
+      asker && this.#inbox.closed().filter(({ stops }) => sender === SenderKind.Caller || stops === SenderKind.Task);
+    const own = closed && overloadedTargetReason(closed, asker, sender);
     if (own !== undefined) return own;
     const target = peers.shardOf(shardId, message.key);
     if (target === undefined || this.#unrouted === undefined) {
@@ -110,7 +110,7 @@ export class Courier {
     if (link.bytes > (machine.outbox.bytes > factor * outboxMax ? SMALL_SHARE * outboxMax : budget)) {
       return `too many messages of this shard wait for delivery to shard ${target}${heapHint(budgets, "outbox")}`;
     }
-    return closedReason(link.closed, message, sender);
+    return overloadedTargetReason(link.closed, message, sender);
   }
 
   /**
@@ -119,7 +119,7 @@ export class Courier {
    */
   get fullness(): number {
     const { bytes } = this.#replica.machine.outbox;
-    let most = this.#links.size === 0 ? bytes : bytes / FULL_LINKS_MAX;
+    let most = this.#links.size === 0 ? bytes : bytes / OUTBOX_BUDGET_FACTOR;
     for (const link of this.#links.values()) most = Math.max(most, link.bytes);
     return most / LIMITS.objectMessagesBytesMax;
   }
@@ -160,7 +160,7 @@ export class Courier {
       if (target === undefined) break;
       const link = this.#link(target);
       link.queue.push(message);
-      link.bytes += bytesOf(message);
+      link.bytes += taskSizeBytes(message);
       link.job.wake();
       routed += 1;
     }
@@ -189,9 +189,9 @@ export class Courier {
     const batch: SentMessage[] = [];
     let bytes = 0;
     for (const message of link.queue) {
-      if (batch.length > 0 && bytes + bytesOf(message) > BATCH_BYTES) break;
+      if (batch.length > 0 && bytes + taskSizeBytes(message) > BATCH_BYTES) break;
       batch.push(message);
-      bytes += bytesOf(message);
+      bytes += taskSizeBytes(message);
     }
     if (batch.length === 0 && link.closed.length === 0) return undefined;
     const inherited = this.#inherited;
@@ -220,15 +220,15 @@ export class Courier {
     if (number <= machine.outbox.lastNumber) return false;
     // Catch up first. Another runner may have sent a message with this number, in an entry that is not applied here
     // yet.
-    await this.#replica.readPoint(OWN_REQUEST);
+    await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
     this.#replica.checkReadable();
     return number > machine.outbox.lastNumber;
   }
 
-  async #deliver(target: ShardId, entry: Uint8Array): Promise<Receipt> {
+  async #deliver(target: ShardId, entry: Uint8Array): Promise<DeliveryReceipt> {
     const { shardId, peers } = this.#replica;
     if (target === shardId) return await this.#inbox.deliver(entry);
-    const { value } = await peers.call(operationCall(target, "deliver", entry), OWN_REQUEST);
-    return decodeValue(value) as Receipt;
+    const { value } = await peers.call(operationCall(target, "deliver", entry), INTERNAL_REQUEST_OPTIONS);
+    return decodeValue(value) as DeliveryReceipt;
   }
 }

@@ -5,8 +5,8 @@ import { LIMITS } from "../../../shared/limits.js";
 import { collection } from "../../../shared/objects/collection.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectOptions } from "../../../shared/objects/definition.js";
-import { findIn } from "../../../shared/objects/find.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { findAcrossShards } from "../../../shared/objects/find.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import type { CallBatch } from "../../../shared/objects/port.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -202,7 +202,7 @@ test("every kind of read waits for the object or leaves it out, and a waiting ca
   const ask = [(request: Parameters<typeof shards.operate<"find">>[2]) => shards.operate(1, "find", request)];
   for (const reverse of [false, true]) {
     const hits: unknown[] = [];
-    for await (const { key } of findIn(ask, { type: "trial", index: "user" }, { reverse })) hits.push(key);
+    for await (const { key } of findAcrossShards(ask, { type: "trial", index: "user" }, { reverse })) hits.push(key);
     assert.deepEqual(hits, reverse ? ["z", "A"] : ["A", "z"]);
   }
   const timeout = { code: "DL_ERR_TIMEOUT", outcome: "rejected", message: /trial "a" has expired/ };
@@ -210,7 +210,7 @@ test("every kind of read waits for the object or leaves it out, and a waiting ca
   const answers: unknown[] = [];
   const calls = ["a", "z"].map((key) => ({ shardId: 1, type: "trial", key, name: "user", args: encodeValue([], "") }));
   const lookUp: CallBatch["lookUp"] = async (queries, find) => {
-    for (const query of queries) answers.push([query.position, returnedBy(find(query))]);
+    for (const query of queries) answers.push([query.position, unwrapAnswer(find(query))]);
   };
   const fail = (_: number, error: unknown) => void answers.push(error);
   shards.replica().calls.callAll({ shardId: 1, calls, timeoutMs: 20_000, lookUp, fail, answer: fail });

@@ -22,10 +22,10 @@
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { Origin } from "../../../shared/objects/message.js";
+import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { EffectHost } from "../run/effect-host.js";
-import { hasItsVersion, tooNew, workOf } from "../run/gate.js";
+import { activityOfTask, isAwaitedVersionAvailable, newerObjectReason } from "../run/gate.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import {
   dueExpiryOf,
@@ -35,9 +35,9 @@ import {
   type ObjectName,
   type TimerName,
 } from "../state/expiry.js";
-import type { Stored } from "../state/stored-object.js";
-import { isEffect, isOfEffect, TaskKind } from "../state/task.js";
-import { bytesOf, type EffectTask, methodOf, objectOf, type Task } from "../state/task-store.js";
+import type { StoredObject } from "../state/stored-object.js";
+import { isEffect, isEffectOrResult, TaskKind } from "../state/task.js";
+import { type EffectTask, objectIdOf, qualifiedMethodName, type Task, taskSizeBytes } from "../state/task-store.js";
 import { OverdueEffects } from "./overdue-effects.js";
 import { compareTasks } from "./task-heap.js";
 
@@ -105,14 +105,14 @@ export class Expirer {
   }
 
   has(object: ObjectName): boolean {
-    return this.#objects.size > 0 && this.#objects.has(objectOf(object));
+    return this.#objects.size > 0 && this.#objects.has(objectIdOf(object));
   }
 
   /**
    * True if the object has expired, so that a call must wait. A call from one of the object's overdue effects,
    * identified by `origin`, need not wait. Works on every replica.
    */
-  hasExpired(stored: Stored | undefined, now: number, origin?: Origin): boolean {
+  hasExpired(stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean {
     const expiry = dueExpiryOf(this.#replica.machine, stored, now);
     if (expiry === undefined || this.#isTooNew(stored)) return false;
     return origin === undefined || !this.#effects.includes(expiry, origin);
@@ -123,14 +123,14 @@ export class Expirer {
    * tasks, they are not marked as waiting for that version. That would overwrite their due times, which decide whether
    * they run when the version is back.
    */
-  isSuspended(task: Task, stored: Stored | undefined, now: number): boolean {
-    if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(workOf(task))) return false;
+  isSuspended(task: Task, stored: StoredObject | undefined, now: number): boolean {
+    if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(activityOfTask(task))) return false;
     return task.dueMs >= (dueExpiryOf(this.#replica.machine, stored, now)?.dueMs ?? Number.POSITIVE_INFINITY);
   }
 
-  #isTooNew(stored: Stored | undefined): boolean {
+  #isTooNew(stored: StoredObject | undefined): boolean {
     const definition = stored && this.#replica.machine.definitions.get(stored.type);
-    return definition !== undefined && tooNew("expiry", stored, definition) !== undefined;
+    return definition !== undefined && newerObjectReason("expiry", stored, definition) !== undefined;
   }
 
   /** Gives an expired object's overdue tasks priority over those of other objects. */
@@ -157,7 +157,7 @@ export class Expirer {
     const { machine } = this.#replica;
     for (const object of this.#objects.values()) object.parked = [];
     for (const { all } of machine.tasks.failing.values())
-      for (const task of all) if (isEffect(task) && hasItsVersion(machine, task)) this.#effects.add(task);
+      for (const task of all) if (isEffect(task) && isAwaitedVersionAvailable(machine, task)) this.#effects.add(task);
   }
 
   /** Forgets all objects. Must be called when the replica stops being the runner, or its state was replaced. */
@@ -173,7 +173,7 @@ export class Expirer {
    * tasks or its expiry.
    */
   onChanged(name: ObjectName): void {
-    const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
+    const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectIdOf(name));
     if (object === undefined) return;
     this.#mark(object);
     this.listener?.onWork();
@@ -185,7 +185,7 @@ export class Expirer {
   }
 
   onEffectGone(task: Task): void {
-    if (isOfEffect(task)) this.#effects.onGone(task, this.has(task));
+    if (isEffectOrResult(task)) this.#effects.onGone(task, this.has(task));
     this.onChanged(task);
   }
 
@@ -229,7 +229,7 @@ export class Expirer {
 
   /** Pauses the object of this task until `waits` returns false. */
   pause(task: Task, waits: () => boolean): void {
-    const object = this.#objects.get(objectOf(task));
+    const object = this.#objects.get(objectIdOf(task));
     if (object === undefined) return;
     for (const changed of this.#changed) changed.delete(object);
     this.#polled.set(object, waits);
@@ -254,7 +254,7 @@ export class Expirer {
   }
 
   #enter({ type, key }: ObjectName): Expiring {
-    const name = objectOf({ type, key });
+    const name = objectIdOf({ type, key });
     const known = this.#objects.get(name);
     if (known !== undefined) return known;
     const object = { type, key, incarnation: 0, parked: [], isLarge: false, deadline: undefined };
@@ -285,7 +285,7 @@ export class Expirer {
     if (canFire && this.#findUnfired(object, expiry, step)) return NO_TASKS;
     // All of the object's timers up to this time have been turned into tasks.
     const firedMs = canFire && !object.isLarge ? expiry.dueMs : Math.min(expiry.dueMs, step.timerMs);
-    const resumed = (task: Task): Task => (hasItsVersion(machine, task) ? { ...task, dueMs: 0 } : task);
+    const resumed = (task: Task): Task => (isAwaitedVersionAvailable(machine, task) ? { ...task, dueMs: 0 } : task);
     const owned = machine.tasks.ownedBy(expiry.incarnation).map(resumed);
     const timers = owned.filter(({ kind, dueMs }) => kind === TaskKind.Timer && dueMs < expiry.dueMs);
     const alarm = machine.tasks.alarmOf(object.type, object.key);
@@ -311,7 +311,7 @@ export class Expirer {
       for (const timer of this.#replica.machine.data.timers.of(incarnation, LIMITS.objectHurriedTimersMax + 2)) {
         if (timer.label === expiry.label) continue;
         count += 1;
-        bytes += bytesOf(timer);
+        bytes += taskSizeBytes(timer);
         object.isLarge = count > LIMITS.objectHurriedTimersMax || bytes > FIRED_BYTES_MAX;
         if (object.isLarge) break;
         if (timer.dueMs < expiry.dueMs) found.push({ incarnation, label: timer.label });
@@ -347,15 +347,15 @@ export class Expirer {
 
   #warn(task: Task): void {
     const { env } = this.#replica;
-    const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
+    const leftOut = this.#host.takeLogLine(qualifiedMethodName(task), env.now());
     if (leftOut === undefined) return;
-    const id = isOfEffect(task) ? task.label : undefined;
-    const fields = { method: methodOf(task), key: task.key, id, ...(leftOut > 0 && { leftOut }) };
+    const id = isEffectOrResult(task) ? task.label : undefined;
+    const fields = { method: qualifiedMethodName(task), key: task.key, id, ...(leftOut > 0 && { leftOut }) };
     env.logger.warn(fields, "an effect has not ended within its timeoutMs, and is removed with its expired object");
   }
 
   #end(object: Expiring): void {
-    this.#objects.delete(objectOf(object));
+    this.#objects.delete(objectIdOf(object));
     this.#called.delete(object);
     this.#effects.forget(object.incarnation);
     this.listener?.onEnded(object, object.parked);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { EffectContext } from "../../../shared/objects/definition.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
@@ -67,8 +67,8 @@ for (const storage of ["memory", "disk"] as const) {
       assert.notEqual(await cluster.leader(SHARD), leader);
       const watch = callsOf(follower).watch(SHARD, encodeWatchQuery(QUERY))[Symbol.asyncIterator]();
       const { value: first } = await world.until(watch.next());
-      assert.equal(returnedBy(decodeWatchAnswer(first.value, first.index)), "");
-      assert.deepEqual([returnedBy(await world.until(answer)), results], ["", ["alice"]]);
+      assert.equal(unwrapAnswer(decodeWatchAnswer(first.value, first.index)), "");
+      assert.deepEqual([unwrapAnswer(await world.until(answer)), results], ["", ["alice"]]);
       assert.equal(attempts, fault === "crash" ? 2 : 1);
       await watch.return?.();
     });
@@ -79,6 +79,6 @@ test("a follower whose clock is ahead neither ends an object nor hides it from a
   const { world, results, jump, callsOf, leader } = await open("memory", async () => "sent");
   const follower = (leader + 1) % 3;
   jump(follower);
-  assert.equal(returnedBy(await world.until(callsOf(follower).call(QUERY))), "alice");
-  assert.deepEqual([returnedBy(await world.until(callsOf(leader).call(QUERY))), results], ["alice", []]);
+  assert.equal(unwrapAnswer(await world.until(callsOf(follower).call(QUERY))), "alice");
+  assert.deepEqual([unwrapAnswer(await world.until(callsOf(leader).call(QUERY))), results], ["alice", []]);
 });

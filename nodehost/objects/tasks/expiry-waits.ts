@@ -5,16 +5,16 @@
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { type ErrorCode, isOpError } from "../../../shared/errors.js";
-import type { Origin } from "../../../shared/objects/message.js";
+import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { operationCall } from "../../../shared/objects/operations.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { expiredText, stops, type Work } from "../run/gate.js";
-import { OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { conditionBlocks, expiredWaitMessage, type GatedActivity } from "../run/gate.js";
+import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { Waits } from "../run/waits.js";
+import { WaitingCalls } from "../run/waits.js";
 import { hasDueTimers, type ObjectName } from "../state/expiry.js";
-import type { Stored } from "../state/stored-object.js";
-import { objectOf } from "../state/task-store.js";
+import type { StoredObject } from "../state/stored-object.js";
+import { objectIdOf } from "../state/task-store.js";
 import type { Expirer } from "./expirer.js";
 
 const POLL_MS = 100;
@@ -25,7 +25,7 @@ const ASK_AGAIN_MS = 1_000;
  * The object that a call targets. `origin` identifies a call from the object's own effect, which may run even though
  * the object has expired.
  */
-export type Called = ObjectName & { readonly origin?: Origin | undefined };
+export type CallTarget = ObjectName & { readonly origin?: EffectCallOrigin | undefined };
 
 interface Awaited extends ObjectName {
   /** Runs the commands that the executor has set aside. */
@@ -39,7 +39,7 @@ export class ExpiryWaits {
   readonly #election: RunnerElection;
   readonly #expirer: Pick<Expirer, "hasExpired" | "hurry" | "onChanged">;
   readonly #objects = new Map<string, Awaited>();
-  readonly #reads: Waits;
+  readonly #reads: WaitingCalls;
   #timer: TimerHandle | undefined;
   #isClosed = false;
 
@@ -47,7 +47,7 @@ export class ExpiryWaits {
     this.#replica = replica;
     this.#election = election;
     this.#expirer = expirer;
-    this.#reads = new Waits(
+    this.#reads = new WaitingCalls(
       replica.env,
       `too many calls of shard ${replica.shardId} wait for objects that have expired`,
     );
@@ -67,12 +67,12 @@ export class ExpiryWaits {
    * True if the object has expired, and this kind of activity must therefore wait (run/gate.ts) until the object is
    * removed or its expiry is postponed.
    */
-  blocks(work: Work, stored: Stored | undefined, now: number, origin?: Origin): boolean {
-    return stops("expired", work) && this.#expirer.hasExpired(stored, now, origin);
+  blocks(work: GatedActivity, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean {
+    return conditionBlocks("expired", work) && this.#expirer.hasExpired(stored, now, origin);
   }
 
   /** Like `blocks`, at the current time. */
-  blocksNow(work: Work, { type, key, origin }: Called): boolean {
+  blocksNow(work: GatedActivity, { type, key, origin }: CallTarget): boolean {
     return this.isNeeded && this.blocks(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
   }
 
@@ -90,7 +90,7 @@ export class ExpiryWaits {
    */
   hurry({ type, key }: ObjectName, resume?: () => void): void {
     if (this.#isClosed) return;
-    const name = objectOf({ type, key });
+    const name = objectIdOf({ type, key });
     const object = this.#objects.get(name) ?? { type, key, resume, askMs: 0 };
     object.resume = resume ?? object.resume;
     this.#objects.set(name, object);
@@ -102,12 +102,12 @@ export class ExpiryWaits {
    * Waits until an expired object is removed or its expiry is postponed, and this replica has applied that. Returns
    * undefined if there is no need to wait. Rejects with an OpError.
    */
-  wait(work: Work, object: Called, options: CallOptions): Promise<unknown> | undefined {
+  wait(work: GatedActivity, object: CallTarget, options: CallOptions): Promise<unknown> | undefined {
     if (!this.isNeeded) return undefined;
     this.#replica.checkReadable();
     if (!this.blocksNow(work, object)) return undefined;
     this.hurry(object);
-    return this.#reads.add(objectOf(object), expiredText(object), options);
+    return this.#reads.add(objectIdOf(object), expiredWaitMessage(object), options);
   }
 
   /**
@@ -120,10 +120,10 @@ export class ExpiryWaits {
 
   /** Resumes the calls that wait for the object. */
   release(name: ObjectName): void {
-    const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
+    const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectIdOf(name));
     if (object === undefined) return;
-    this.#objects.delete(objectOf(name));
-    this.#reads.end(objectOf(name));
+    this.#objects.delete(objectIdOf(name));
+    this.#reads.end(objectIdOf(name));
     object.resume?.();
   }
 
@@ -144,15 +144,15 @@ export class ExpiryWaits {
     const { type, key } = object;
     object.askMs = Number.POSITIVE_INFINITY;
     try {
-      await peers.call(operationCall(shardId, "expire", { type, key }), OWN_REQUEST);
-      await this.#replica.readPoint(OWN_REQUEST);
+      await peers.call(operationCall(shardId, "expire", { type, key }), INTERNAL_REQUEST_OPTIONS);
+      await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
     } catch {
       // Ignore the error, and ask again later. The calls still resume when the removal is applied here, or they time
       // out.
       object.askMs = env.now() + ASK_AGAIN_MS;
       return;
     }
-    if (this.#objects.get(objectOf(object)) === object) this.release(object);
+    if (this.#objects.get(objectIdOf(object)) === object) this.release(object);
   }
 
   readonly #poll = (): void => {

@@ -5,18 +5,18 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.js";
+import type { BackpressureTarget, DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
-import { mayRun, refusalOf } from "../run/gate.js";
+import { pickOverloadedTargets, SenderKind, type WaitList } from "../run/backpressure.js";
+import { mayRun, splitRefusalError } from "../run/gate.js";
 import { heapHint } from "../run/heap-budgets.js";
-import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { EntryKind, holdEntry, LEVEL_4, readKind } from "../state/entry.js";
-import { activeHold, HoldState } from "../state/holds.js";
-import { HELD } from "../state/machine.js";
+import { activeHold, BackupHoldState } from "../state/holds.js";
+import { BACKUP_HOLD_RESULT } from "../state/machine.js";
 import { readSent, readSentEnvelope } from "../state/outbox.js";
-import { takesMessagesOf } from "../state/split.js";
+import { acceptsMessagesFrom } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
 
@@ -31,7 +31,7 @@ const BACKLOG_FACTOR = 3;
 export class Inbox {
   readonly #replica: ReplicaPort;
   readonly #waiting: WaitList;
-  #closed: readonly ClosedTarget[] = [];
+  #closed: readonly BackpressureTarget[] = [];
   #closedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(replica: ReplicaPort, waiting: WaitList) {
@@ -43,19 +43,20 @@ export class Inbox {
    * Commits an entry that delivers messages, or that rewinds a sender's message number. Idempotent. A delivery without
    * messages only asks for the receipt.
    */
-  async deliver(entry: Uint8Array): Promise<Receipt> {
+  async deliver(entry: Uint8Array): Promise<DeliveryReceipt> {
     const { machine } = this.#replica;
     const r = new ValueReader(entry);
     const kind = readKind(r);
     // The sender's shard may have raised its level before this one.
-    if (kind === EntryKind.Envelopes) await demandLevel(this.#replica);
+    if (kind === EntryKind.Envelopes) await ensureFeatureLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
     if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
-      await demandLevel(this.#replica, {}, LEVEL_4);
+      await ensureFeatureLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
     // This check only saves a useless entry. The state machine decides, and `commit` throws if it refuses.
-    if (!mayRun("delivery", machine) && !takesMessagesOf(machine.split, from)) throw refusalOf(this.#replica);
+    if (!mayRun("delivery", machine) && !acceptsMessagesFrom(machine.split, from))
+      throw splitRefusalError(this.#replica);
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
     const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
@@ -63,7 +64,7 @@ export class Inbox {
   }
 
   /** The closed objects: those that accept no more messages, because they have too many waiting or failed ones. */
-  closed(): readonly ClosedTarget[] {
+  closed(): readonly BackpressureTarget[] {
     const { machine, env, budgets } = this.#replica;
     const [parkedMax, waitingMax] = [budgets.bytesMax("failed"), budgets.bytesMax("inbox")];
     const isParkedFull = machine.tasks.parkedBytes > parkedMax;
@@ -76,11 +77,11 @@ export class Inbox {
     const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
     // Tasks that multiply, such as a message that sends itself twice, are stopped only after the callers.
-    const stops = waitingBytes > 2 * waitingMax ? Sender.GrowingTask : Sender.Caller;
+    const stops = waitingBytes > 2 * waitingMax ? SenderKind.GrowingTask : SenderKind.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
     this.#closed = [
-      ...closeLargest(parked, Sender.Task, parkedMax),
-      ...closeLargest(waitingTasks, stops, 2 * waitingMax),
+      ...pickOverloadedTargets(parked, SenderKind.Task, parkedMax),
+      ...pickOverloadedTargets(waitingTasks, stops, 2 * waitingMax),
     ];
     this.#closedUntilMs = env.now() + CLOSED_CACHE_MS;
     return this.#closed;
@@ -107,8 +108,8 @@ export class Inbox {
     if (mayRun("delivery", machine)) this.#throwIfFull();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
-    if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: HoldState.Broken }));
-    if ((hold !== undefined && !isOver) || (await commit(this.#replica, entry)).value === HELD.value) {
+    if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: BackupHoldState.Broken }));
+    if ((hold !== undefined && !isOver) || (await commit(this.#replica, entry)).value === BACKUP_HOLD_RESULT.value) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup holds shard ${shardId}`);
     }
   }

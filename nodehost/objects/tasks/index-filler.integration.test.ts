@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { type FindRequest, findIn, type RetrySchedule } from "../../../shared/objects/find.js";
+import { type FindRequest, findAcrossShards, type RetrySchedule } from "../../../shared/objects/find.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../../objects.js";
@@ -11,7 +11,7 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { versionsOf } from "../run/declarations.js";
 import { declareEntry, indexPageEntry, recountEntry } from "../state/data-changes.js";
 import { levelEntry, versionsEntry } from "../state/entry.js";
-import { startOfIndex } from "../state/index-sets.js";
+import { indexKeyPrefix } from "../state/index-sets.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
@@ -65,7 +65,7 @@ function find(
 ) {
   const { shardIds = [1], ...rest } = more;
   const asks = shardIds.map((shardId) => (request: FindRequest) => shards.operate(shardId, "find", request));
-  return findIn(asks, { type: "user", index, ...rest }, options);
+  return findAcrossShards(asks, { type: "user", index, ...rest }, options);
 }
 
 async function count(shards: ObjectShards, index: string, options = {}): Promise<number> {
@@ -228,7 +228,7 @@ test("find mixes versions neither between shards nor between pages", async () =>
   assert.equal((await all(find(shards, "name", { equals: "ann" }, { ...both, rounds }))).length, 301);
   const refuse = () => Promise.reject(new OpError("DL_ERR_NOT_AUTHORIZED"));
   const never = { type: "user", index: "name", rounds: () => assert.fail("only an index is waited for") };
-  await assert.rejects(all(findIn([refuse], never)), { code: "DL_ERR_NOT_AUTHORIZED" });
+  await assert.rejects(all(findAcrossShards([refuse], never)), { code: "DL_ERR_NOT_AUTHORIZED" });
 });
 
 test("an index stays as it is while another replica announces its older version", async () => {
@@ -270,7 +270,7 @@ const ENTRIES = [
   declareEntry({ type: "t", version: 3, names: ["i"], versions: [7], checksums: [9] }),
   outcome("a", 2, 3, ["snew\u0000"]),
   indexPageEntry({
-    ...{ type: "t", starts: [startOfIndex(3, 0)], step: { from: "", next: "" } },
+    ...{ type: "t", starts: [indexKeyPrefix(3, 0)], step: { from: "", next: "" } },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, values: ["!why"] })),
   }),
   recountEntry("t"),

@@ -8,23 +8,29 @@ import { justAfter } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, stateOf } from "../run/application.js";
 import { checksumsOf, declarationOf } from "../run/declarations.js";
-import { tooNew } from "../run/gate.js";
+import { newerObjectReason } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
-import { declareEntry, fillEntry, type IndexPage, indexPageEntry, LEFT_OUT } from "../state/data-changes.js";
+import {
+  declareEntry,
+  INDEX_FAILURE_MARKER,
+  type IndexPage,
+  indexBuildEntry,
+  indexPageEntry,
+} from "../state/data-changes.js";
 import { type IndexSet, isDeclared, isSameIndex, type StoredIndex } from "../state/index-sets.js";
-import { replaces } from "../state/shard-data.js";
+import { supersedesIndexes } from "../state/shard-data.js";
 
 /** A page of an index build ends when it reaches any of these limits. */
 const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
 
 /** One step of an index build. `entry` is undefined if the step has found nothing to change. */
-export interface FillStep {
+export interface IndexBuildStep {
   readonly entry: Uint8Array | undefined;
   /** Call it when the entry is applied. */
   readonly onDone?: () => void;
 }
 
-export class IndexFiller {
+export class IndexBuilder {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   /**
@@ -50,9 +56,9 @@ export class IndexFiller {
    * Returns the next step, or undefined if nothing is left to do. With `isFull` (a full disk), it returns only the
    * index declarations of feature level 4.
    */
-  next(isFull: boolean): FillStep | undefined {
+  next(isFull: boolean): IndexBuildStep | undefined {
     const { definitions, level } = this.#replica.machine;
-    const first = (step: (definition: ObjectDefinition) => FillStep | undefined): FillStep | undefined => {
+    const first = (step: (definition: ObjectDefinition) => IndexBuildStep | undefined): IndexBuildStep | undefined => {
       for (const definition of definitions.values()) {
         const found = step(definition);
         if (found !== undefined) return found;
@@ -65,7 +71,7 @@ export class IndexFiller {
     return first((one) => this.#fill(one)) ?? first((one) => this.#retry(one));
   }
 
-  #declare(definition: ObjectDefinition): FillStep | undefined {
+  #declare(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { name: type, version } = definition;
     const declaration = declarationOf(definition, this.#replica.machine.level);
     const checksums = checksumsOf(definition, declaration);
@@ -85,7 +91,7 @@ export class IndexFiller {
   }
 
   /** Builds the next page of all indexes whose build has reached the same key. */
-  #fill(definition: ObjectDefinition): FillStep | undefined {
+  #fill(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { indexes = [] } = this.#setOf(definition) ?? {};
     const from = indexes.find(({ next }) => next !== undefined)?.next;
     if (from === undefined) return undefined;
@@ -97,14 +103,14 @@ export class IndexFiller {
     return { entry: indexPageEntry({ type: definition.name, starts, step: { from, next }, objects }) };
   }
 
-  #retry(definition: ObjectDefinition): FillStep | undefined {
+  #retry(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { indexes = [] } = this.#setOf(definition) ?? {};
     const index = indexes.find(({ start, failed }) => failed > 0 && this.#retries.get(start) !== null);
     if (index === undefined) return undefined;
     const { start } = index;
     const keys = this.#replica.machine.data.indexSets.leftOut(index, this.#retries.get(start) ?? "", PAGE.objects);
     const page = this.#page(definition, keys, [index], false);
-    const objects = page.objects.filter(({ values }) => values[0]?.startsWith(LEFT_OUT) === false);
+    const objects = page.objects.filter(({ values }) => values[0]?.startsWith(INDEX_FAILURE_MARKER) === false);
     return {
       entry: objects.length === 0 ? undefined : indexPageEntry({ type: definition.name, starts: [start], objects }),
       onDone: () => this.#retries.set(start, page.next || null),
@@ -115,21 +121,27 @@ export class IndexFiller {
    * Returns the next step at feature level 3, where all indexes of a type are declared and built together, and never by
    * an older version.
    */
-  #fillAll(definition: ObjectDefinition): FillStep | undefined {
+  #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { data, written, level } = this.#replica.machine;
     const { name: type, version } = definition;
     if (version < (written.get(type) ?? 0)) return undefined;
     const declared = { type, ...declarationOf(definition, level) };
     const state = data.indexes.get(type);
-    if (replaces(declared, state)) return { entry: fillEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
+    if (supersedesIndexes(declared, state))
+      return { entry: indexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
     if (state?.next === undefined || state.version !== version) return undefined;
     const keys = data.tables.objects.keys(type, { from: state.next }, PAGE.objects);
     const page = this.#page(definition, keys, data.indexesOf(type), true);
     const objects = page.objects.map(({ key, revision, values }) => {
-      const error = values.find((value) => value.startsWith(LEFT_OUT))?.slice(1) ?? "";
-      return { key, revision, error, values: values.map((value) => (value.startsWith(LEFT_OUT) ? "" : value)) };
+      const error = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(1) ?? "";
+      return {
+        key,
+        revision,
+        error,
+        values: values.map((value) => (value.startsWith(INDEX_FAILURE_MARKER) ? "" : value)),
+      };
     });
-    return { entry: fillEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
+    return { entry: indexBuildEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
   }
 
   /**
@@ -151,9 +163,9 @@ export class IndexFiller {
       const stored = machine.find(definition.name, key);
       const state = () => stateOf(stored, definition, machine.level);
       const values =
-        tooNew("upkeep", stored, definition) === undefined
+        newerObjectReason("upkeep", stored, definition) === undefined
           ? this.#application.indexValues(definition, { key, state, reports }, names)
-          : names.map(() => `${LEFT_OUT}the newer version ${stored?.version} wrote it`);
+          : names.map(() => `${INDEX_FAILURE_MARKER}the newer version ${stored?.version} wrote it`);
       objects.push({ key, revision: stored?.revision ?? 0, values });
       chars += values.reduce((sum, { length }) => sum + length, key.length);
       if (chars >= PAGE.chars || env.now() > endMs) break;

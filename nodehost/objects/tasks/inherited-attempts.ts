@@ -6,14 +6,14 @@
  * every child receives the whole batch, and applies its own part.
  */
 import { invalid } from "../../../shared/input/arguments.js";
-import { operateWith } from "../../../shared/objects/operations.js";
+import { createOperationCaller } from "../../../shared/objects/operations.js";
 import type { InheritedAttempts } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { verdictOf } from "../run/gate.js";
-import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
+import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort } from "../run/replica-port.js";
 import { EntryKind, readKind } from "../state/entry.js";
-import { inheritedRunner, isInherited } from "../state/split.js";
+import { isInheritedReplicaId, toInheritedReplicaId } from "../state/split.js";
 import { isEffect } from "../state/task.js";
 import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
 
@@ -23,14 +23,14 @@ import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from ".
  */
 export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
   const entry = effectsEntry({
-    replicaId: inheritedRunner(batch.replicaId),
+    replicaId: toInheritedReplicaId(batch.replicaId),
     claims: batch.claims,
     reports: batch.reports.map((one) => ({
       ...one,
-      requeuedBy: one.requeuedBy && inheritedRunner(one.requeuedBy),
+      requeuedBy: one.requeuedBy && toInheritedReplicaId(one.requeuedBy),
     })),
   });
-  const operate = operateWith((call) => replica.peers.call(call, OWN_REQUEST));
+  const operate = createOperationCaller((call) => replica.peers.call(call, INTERNAL_REQUEST_OPTIONS));
   const sent = replica.machine.split.children.map(({ shardId }) => operate(shardId, "attempts", entry));
   await Promise.allSettled(sent);
   const answers = await Promise.all(sent);
@@ -41,14 +41,15 @@ export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch):
  * Handles the `attempts` operation, which brings a child shard the claims and reports of effect attempts that began on
  * its parent. It runs after a linearizable read barrier.
  */
-export async function takeAttempts(
+export async function handleInheritedAttempts(
   entry: Uint8Array,
   { replica, options }: { readonly replica: ReplicaPort; readonly options: CallOptions },
 ): Promise<InheritedAttempts> {
   const { machine } = replica;
   const r = new ValueReader(entry);
   const batch = readKind(r) === EntryKind.Effects ? readAttemptBatch(r) : undefined;
-  if (batch === undefined || !isInherited(batch.replicaId)) throw invalid("attempts must be those of an ancestor");
+  if (batch === undefined || !isInheritedReplicaId(batch.replicaId))
+    throw invalid("attempts must be those of an ancestor");
   const verdict = verdictOf("effect", machine);
   if (verdict === "forwarded") return await sendToChildren(replica, batch);
   const { replicaId } = batch;

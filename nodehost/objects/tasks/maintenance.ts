@@ -8,11 +8,11 @@
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
-import { mayRun, stops } from "../run/gate.js";
+import { conditionBlocks, mayRun } from "../run/gate.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { recountEntry, sweepEntry } from "../state/data-changes.js";
-import { IndexFiller } from "./index-filler.js";
+import { IndexBuilder } from "./index-filler.js";
 
 /** Rows that an import has uploaded for a collection are discarded as abandoned when their last part is this old. */
 export const STAGED_MS = 3_600_000;
@@ -23,7 +23,7 @@ const STAGED_PER_ENTRY = 1_000;
 export class Maintenance {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
-  readonly #filler: IndexFiller;
+  readonly #filler: IndexBuilder;
   readonly job: BackgroundJob;
   /** Time of the next search for abandoned rows. */
   #searchMs = 0;
@@ -31,7 +31,7 @@ export class Maintenance {
   constructor(replica: ReplicaPort, election: RunnerElection, application: Application) {
     this.#replica = replica;
     this.#election = election;
-    this.#filler = new IndexFiller(replica, application);
+    this.#filler = new IndexBuilder(replica, application);
     this.job = new BackgroundJob(replica, "indexes cannot be filled, or removed rows cannot be freed", () =>
       this.#step(),
     );
@@ -46,7 +46,7 @@ export class Maintenance {
     }
     this.#replica.checkReadable();
     // Skip the index build on a full disk. Its entry would be refused, and hold up the removal of unreferenced rows.
-    const isFull = this.#replica.capacity.accepts() !== "all" && stops("full", "upkeep");
+    const isFull = this.#replica.capacity.accepts() !== "all" && conditionBlocks("full", "upkeep");
     const fill = this.#filler.next(isFull);
     const { data } = machine;
     const abandoned = this.#abandoned();

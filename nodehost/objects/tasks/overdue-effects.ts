@@ -11,10 +11,10 @@
  * previous runner's downtime does not count.
  */
 import { LIMITS } from "../../../shared/limits.js";
-import type { Origin } from "../../../shared/objects/message.js";
+import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { Expiry } from "../state/expiry.js";
-import { EXPIRY_LABEL, effectOf, isEffect, isOfEffect } from "../state/task.js";
+import { EXPIRY_LABEL, effectNameOfTask, isEffect, isEffectOrResult } from "../state/task.js";
 import type { EffectTask, Task } from "../state/task-store.js";
 
 interface Wait {
@@ -73,7 +73,7 @@ export class OverdueEffects {
   }
 
   /** True if the expiry waits for this effect, which may therefore still call its expired object. */
-  includes(expiry: Expiry, { taskId, incarnation }: Origin): boolean {
+  includes(expiry: Expiry, { taskId, incarnation }: EffectCallOrigin): boolean {
     const isLater = taskId > (expiry.id ?? Number.POSITIVE_INFINITY);
     return (
       incarnation === expiry.incarnation && (isLater || this.#waits.get(incarnation)?.effects.has(taskId) === true)
@@ -94,7 +94,9 @@ export class OverdueEffects {
   /** Returns the effects and effect results among `owned` that the expiry waits for until its deadline. */
   unfinished(expiry: Expiry, owned: readonly Task[]): Task[] {
     const { incarnation } = expiry;
-    const found = owned.filter((task) => isOfEffect(task) && this.includes(expiry, { taskId: task.id, incarnation }));
+    const found = owned.filter(
+      (task) => isEffectOrResult(task) && this.includes(expiry, { taskId: task.id, incarnation }),
+    );
     if (this.#waits.get(incarnation)?.isComplete !== true) {
       for (const task of found) if (isEffect(task)) this.add(task);
     }
@@ -129,7 +131,8 @@ export class OverdueEffects {
     wait.effects.set(task.id, hasBegun(task));
     if (!hasBegun(task)) return;
     const { machine, env } = this.#replica;
-    const timeoutMs = machine.definitions.get(task.type)?.effects?.[effectOf(task)]?.timeoutMs ?? LIMITS.objectEffectMs;
+    const timeoutMs =
+      machine.definitions.get(task.type)?.effects?.[effectNameOfTask(task)]?.timeoutMs ?? LIMITS.objectEffectMs;
     wait.endMs = Math.max(wait.endMs, env.now() + timeoutMs);
   }
 }

@@ -11,7 +11,7 @@ import { BackgroundJob } from "../run/background-job.js";
 import type { WaitList } from "../run/backpressure.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { Executor } from "../run/executor.js";
-import { expiredText, mayRun, stops, workOf } from "../run/gate.js";
+import { activityOfTask, conditionBlocks, expiredWaitMessage, mayRun } from "../run/gate.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { hasDueTimers } from "../state/expiry.js";
@@ -33,7 +33,7 @@ const ROOM_POLL_MS = 100;
 const OVERDUE_MS = 3_000;
 const REPORT_MS = 1_500;
 
-export interface SchedulerParts {
+export interface TaskSchedulerDeps {
   readonly election: RunnerElection;
   readonly executor: Executor;
   readonly crashGuard: CrashGuard;
@@ -51,7 +51,7 @@ interface Heaps {
 
 export class Scheduler {
   readonly #replica: ReplicaPort;
-  readonly #parts: SchedulerParts;
+  readonly #parts: TaskSchedulerDeps;
   readonly job: BackgroundJob;
   /** The queues of pending tasks. Undefined unless this replica is the runner. */
   #heaps: Heaps | undefined;
@@ -66,7 +66,7 @@ export class Scheduler {
   #suspect = 0;
   #singleRuns = 0;
 
-  constructor(replica: ReplicaPort, parts: SchedulerParts) {
+  constructor(replica: ReplicaPort, parts: TaskSchedulerDeps) {
     this.#replica = replica;
     this.#parts = parts;
     this.job = new BackgroundJob(replica, "alarms and messages of objects cannot run", () => this.#step());
@@ -85,7 +85,8 @@ export class Scheduler {
       const [first] = tasks;
       const what = `for ${first?.type} ${JSON.stringify(first?.key)}`;
       const messages = tasks.filter(isMessage).length;
-      if (first !== undefined && this.#parts.expirer.has(first)) yield { what, messages, reason: expiredText(first) };
+      if (first !== undefined && this.#parts.expirer.has(first))
+        yield { what, messages, reason: expiredWaitMessage(first) };
       else yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
     }
   }
@@ -243,9 +244,9 @@ export class Scheduler {
     // Drop a task that waits for a newer version. The queues are rebuilt when another version runs.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
-    if (stops("expired", workOf(task))) {
+    if (conditionBlocks("expired", activityOfTask(task))) {
       expirer.hurry(task);
-      waiting.add(task, () => (expirer.has(task) ? expiredText(task) : undefined));
+      waiting.add(task, () => (expirer.has(task) ? expiredWaitMessage(task) : undefined));
     } else expirer.park(task);
     return true;
   }

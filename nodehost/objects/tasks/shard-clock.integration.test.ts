@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { type ObjectShardStatus, operationCall } from "../../../shared/objects/operations.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
@@ -27,7 +27,7 @@ async function openAhead(seed: number, aheadMs = AHEAD_MS) {
   const { cluster } = objects;
   const { world } = cluster;
   const ask = async (name: string, args: unknown[] = [], host = 0): Promise<number> =>
-    Number(returnedBy(await objects.call("a", name, args, host)));
+    Number(unwrapAnswer(await objects.call("a", name, args, host)));
   const setClocks = (byMs: number): void => {
     for (const { host } of cluster.machines) host?.clock.learn(world.nowMs + byMs, world.nowMs);
   };
@@ -48,7 +48,7 @@ test("an idle shard that is ahead runs its alarms, and keeps its time over a res
   const beforeMs = await world.until(ask("now", [], 1));
   assert.ok(beforeMs >= startMs + 26_000, `queries see ${beforeMs - startMs} ms of 30 s`);
   const called = cluster.host(0).objects?.call(operationCall(shardOf("a"), "status", undefined));
-  const status = returnedBy(await world.until(called ?? assert.fail())) as ObjectShardStatus;
+  const status = unwrapAnswer(await world.until(called ?? assert.fail())) as ObjectShardStatus;
   assert.ok(Math.abs((status.aheadMs ?? 0) - (AHEAD_MS - 3_000)) < 2_000, `${status.aheadMs} ms ahead`);
   for (const number of [0, 1, 2]) cluster.crash(number);
   for (const number of [0, 1, 2]) await world.until(objects.reopen(number));

@@ -7,7 +7,7 @@
  * and each command sees a time at or after that of all earlier commands, whichever host ran them.
  */
 
-import { AHEAD_RATE } from "../../../shared/types/object-reports.js";
+import { AHEAD_CLOCK_RATE } from "../../../shared/types/object-reports.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { mayRun } from "../run/gate.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
@@ -39,7 +39,7 @@ export class ShardClock {
   readonly #replica: ReplicaPort;
   readonly #election: Pick<RunnerElection, "isRunner">;
   readonly job: BackgroundJob;
-  /** The highest committed time, advanced at `AHEAD_RATE` up to the moment `#readMs` of the monotonic clock. */
+  /** The highest committed time, advanced at `AHEAD_CLOCK_RATE` up to the moment `#readMs` of the monotonic clock. */
   #slowMs = 0;
   #readMs: number;
   #nextWarningMs = 0;
@@ -58,7 +58,7 @@ export class ShardClock {
   now(): number {
     const { env, machine } = this.#replica;
     const nowMs = env.now();
-    this.#slowMs = Math.max(machine.answers.timeMs, this.#slowMs + AHEAD_RATE * (nowMs - this.#readMs));
+    this.#slowMs = Math.max(machine.answers.timeMs, this.#slowMs + AHEAD_CLOCK_RATE * (nowMs - this.#readMs));
     this.#readMs = nowMs;
     return Math.max(this.#replica.time(), Math.floor(this.#slowMs));
   }

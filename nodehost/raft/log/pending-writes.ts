@@ -3,7 +3,7 @@
  * write to i − 1. Otherwise the late completion of a write of replaced entries would count for the new entries at the
  * same indexes (P10).
  */
-import { NONE, pushed } from "../../../shared/lazy-list.js";
+import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 
 export interface PendingWrite {
@@ -17,14 +17,14 @@ export interface PendingWrite {
 }
 
 export class PendingWrites {
-  #writes: readonly PendingWrite[] = NONE;
+  #writes: readonly PendingWrite[] = EMPTY_LIST;
 
   get size(): number {
     return this.#writes.length;
   }
 
   push(write: PendingWrite): void {
-    this.#writes = pushed(this.#writes, write);
+    this.#writes = pushOrCreate(this.#writes, write);
   }
 
   /** Call this when the entries above `index` were removed from the log: no pending write counts for them anymore. */
@@ -40,7 +40,7 @@ export class PendingWrites {
     const writes = this.#writes;
     const [only] = writes;
     if (writes.length === 1 && only !== undefined && only.sequence <= sequence) {
-      this.#writes = NONE;
+      this.#writes = EMPTY_LIST;
       return only;
     }
     let done = 0;

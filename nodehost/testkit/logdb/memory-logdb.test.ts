@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { ManualClock } from "../../../test/kit/manual-clock.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb, MemoryLogStore } from "./memory-logdb.js";
-import { BOOTSTRAP, hard, makeBlock, settle } from "./support.js";
+import { BOOTSTRAP, hardStateOf, makeBlock, settle } from "./support.js";
 
 const KEY = { shardId: 1, replicaId: 1 };
-const FIRST: LogUpdate = { ...KEY, bootstrap: BOOTSTRAP, blocks: [makeBlock(1, 1, 1)], hardState: hard(1, 0) };
-const SECOND: LogUpdate = { ...KEY, blocks: [makeBlock(1, 2, 1)], hardState: hard(1, 1) };
+const FIRST: LogUpdate = { ...KEY, bootstrap: BOOTSTRAP, blocks: [makeBlock(1, 1, 1)], hardState: hardStateOf(1, 0) };
+const SECOND: LogUpdate = { ...KEY, blocks: [makeBlock(1, 2, 1)], hardState: hardStateOf(1, 1) };
 
 test("P08: a crash keeps acknowledged writes; those in progress vanish and never settle", async () => {
   const store = new MemoryLogStore();

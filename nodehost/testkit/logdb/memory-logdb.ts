@@ -23,7 +23,7 @@ import type {
   ReplicaKey,
 } from "../../logdb/port.js";
 import { type LogRange, ReplicaLog } from "../../logdb/replica-log.js";
-import { checkUpdate, nameOf, type Plan } from "../../logdb/update-check.js";
+import { checkUpdate, nameOf, type ProjectedLogState } from "../../logdb/update-check.js";
 
 interface MemoryRange extends LogRange {
   readonly block: EntryBlock;
@@ -231,7 +231,7 @@ class MemoryLogDb implements LogDb {
   }
 
   #apply(updates: readonly LogUpdate[]): number {
-    const plans = new Map<string, Plan>();
+    const plans = new Map<string, ProjectedLogState>();
     const terms: Term[] = [];
     for (const update of updates) {
       const replica = this.#store.replicas.get(idOf(update));
@@ -248,7 +248,7 @@ class MemoryLogDb implements LogDb {
     return this.#store.sequence;
   }
 
-  #plan(key: ReplicaKey, replica: MemoryReplica | undefined): Plan {
+  #plan(key: ReplicaKey, replica: MemoryReplica | undefined): ProjectedLogState {
     const removed = this.#store.removed.has(idOf(key));
     const log = replica?.log;
     return { exists: log !== undefined, removed, damage: undefined, first: log?.first ?? 1, last: log?.last ?? 0 };

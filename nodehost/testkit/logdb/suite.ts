@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { entriesOf } from "../../../shared/raft/block.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
-import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, makeSnapshot, Workload } from "./support.js";
+import { BOOTSTRAP, generator, hardStateOf, LogModel, logText, makeBlock, makeSnapshot, Workload } from "./support.js";
 
 /** An implementation that can be closed and opened again. */
 export interface LogDbUnderTest {
@@ -43,7 +43,7 @@ function first(count: number, per = 1): LogUpdate {
   const blocks = [];
   for (let i = 1; i <= count; i += per)
     blocks.push(makeBlock(ONE.shardId, i, 1, { count: Math.min(per, count - i + 1) }));
-  return { ...ONE, bootstrap: BOOTSTRAP, blocks, hardState: hard(1, 0) };
+  return { ...ONE, bootstrap: BOOTSTRAP, blocks, hardState: hardStateOf(1, 0) };
 }
 
 async function texts(db: LogDb, from: number, to: number): Promise<string[]> {
@@ -75,12 +75,12 @@ function basics(each: Each): void {
       assert.equal(db.state(key)?.fence, undefined);
       await db.append([{ ...key, fence }]);
       assert.equal(db.state(key)?.fence, fence);
-      await db.append([{ ...key, hardState: hard(3, 0, 0) }]);
+      await db.append([{ ...key, hardState: hardStateOf(3, 0, 0) }]);
       for (let i = 0; i < 2; i++) {
         await db.close();
         db = await open();
         assert.equal(db.state(key)?.fence, fence);
-        assert.deepEqual(db.state(key)?.hardState, hard(3, 0, 0));
+        assert.deepEqual(db.state(key)?.hardState, hardStateOf(3, 0, 0));
       }
       await assert.rejects(db.append([{ ...key, fence, remove: true }]), { code: "DL_ERR_INVALID_ARGUMENT" });
       await db.append([{ ...key, remove: true }]);
@@ -96,14 +96,14 @@ function basics(each: Each): void {
     const expected = {
       ...ONE,
       bootstrap: BOOTSTRAP,
-      hardState: hard(1, 4, 2),
+      hardState: hardStateOf(1, 4, 2),
       snapshot: undefined,
       first: 1,
       last: 5,
       precedingTerm: 0,
       damage: undefined,
     };
-    const next = await db.append([{ ...ONE, hardState: hard(1, 4, 2) }]);
+    const next = await db.append([{ ...ONE, hardState: hardStateOf(1, 4, 2) }]);
     assert.ok(next > sequence);
     assert.deepEqual(db.state(ONE), expected);
     assert.ok(db.metrics().appends === 2 && db.metrics().bytesWritten > 0);
@@ -130,7 +130,7 @@ function basics(each: Each): void {
       assert.equal(db.state(ONE), undefined);
       await assert.rejects(db.append([first(1)]), { code: "DL_ERR_REPLICA_REMOVED" });
       await assert.rejects(db.read(ONE, 1, 1, 1), { code: "DL_ERR_INVALID_ARGUMENT" });
-      await db.append([{ ...TWO, hardState: hard(i + 1, 0) }]);
+      await db.append([{ ...TWO, hardState: hardStateOf(i + 1, 0) }]);
       await db.close();
       db = await open();
       assert.deepEqual(db.recovery().removed, [ONE]);
@@ -154,7 +154,7 @@ function ranges(each: Each): void {
   each("an append at i removes everything from i on, also within a block", async (open) => {
     let db = await open();
     await db.append([first(10, 5)]);
-    await db.append([{ ...ONE, blocks: [makeBlock(7, 8, 2, { count: 2 })], hardState: hard(2, 7) }]);
+    await db.append([{ ...ONE, blocks: [makeBlock(7, 8, 2, { count: 2 })], hardState: hardStateOf(2, 7) }]);
     const expected = ["7/6/1/", "7/7/1/", "7/8/2/", "7/9/2/"];
     assert.deepEqual(await texts(db, 6, 9), expected);
     assert.deepEqual(
@@ -165,7 +165,7 @@ function ranges(each: Each): void {
     db = await open();
     assert.deepEqual(await texts(db, 6, 9), expected);
     assert.equal(db.state(ONE)?.last, 9);
-    await db.append([{ ...ONE, blocks: [makeBlock(7, 1, 3)], hardState: hard(3, 0) }]);
+    await db.append([{ ...ONE, blocks: [makeBlock(7, 1, 3)], hardState: hardStateOf(3, 0) }]);
     assert.deepEqual(await texts(db, 1, 1), ["7/1/3/"]);
     assert.equal(db.state(ONE)?.last, 1);
     await db.close();
@@ -175,7 +175,7 @@ function ranges(each: Each): void {
     const db = await open();
     const whole = makeBlock(7, 6, 1, { count: 5 });
     await db.append([first(5, 5)]);
-    await db.append([{ ...ONE, blocks: [whole.clip(6, 8)], hardState: hard(1, 0) }]);
+    await db.append([{ ...ONE, blocks: [whole.clip(6, 8)], hardState: hardStateOf(1, 0) }]);
     assert.deepEqual(await texts(db, 4, 7), ["7/4/1/", "7/5/1/", "7/6/1/", "7/7/1/"]);
     const one = await db.read(ONE, 2, 8, 1);
     assert.deepEqual(
@@ -198,7 +198,7 @@ function ranges(each: Each): void {
     let db = await open();
     await db.append([first(10, 4)]);
     const meta = makeSnapshot(7, 6, 1);
-    await db.append([{ ...ONE, hardState: hard(1, 8), snapshot: { meta, reset: false }, compactTo: 6 }]);
+    await db.append([{ ...ONE, hardState: hardStateOf(1, 8), snapshot: { meta, reset: false }, compactTo: 6 }]);
     for (let i = 0; i < 2; i++) {
       const state = db.state(ONE);
       assert.deepEqual([state?.first, state?.last, state?.precedingTerm], [7, 10, 1]);
@@ -213,7 +213,7 @@ function ranges(each: Each): void {
       db = await open();
     }
     await db.append([{ ...ONE, snapshot: { meta: makeSnapshot(7, 10, 1), reset: false }, compactTo: 10 }]);
-    await db.append([{ ...ONE, blocks: [makeBlock(7, 11, 2)], hardState: hard(2, 10) }]);
+    await db.append([{ ...ONE, blocks: [makeBlock(7, 11, 2)], hardState: hardStateOf(2, 10) }]);
     assert.deepEqual([db.state(ONE)?.first, db.term(ONE, 10), db.term(ONE, 11)], [11, 1, 2]);
     await db.close();
   });
@@ -228,7 +228,7 @@ function ranges(each: Each): void {
       ...ONE,
       snapshot: { meta, reset: true },
       blocks: [makeBlock(7, 51, 4)],
-      hardState: hard(4, 50),
+      hardState: hardStateOf(4, 50),
     };
     await db.append([reset]);
     for (let i = 0; i < 2; i++) {
@@ -251,7 +251,7 @@ function refusals(each: Each): void {
     const entries = (at: number, extra: Partial<LogUpdate> = {}): LogUpdate => ({
       ...ONE,
       blocks: [makeBlock(7, at, 1)],
-      hardState: hard(1, 0),
+      hardState: hardStateOf(1, 0),
       ...extra,
     });
     const bad: LogUpdate[] = [
@@ -262,11 +262,11 @@ function refusals(each: Each): void {
       { ...ONE, snapshot: { meta: makeSnapshot(7, 9, 1), reset: false } },
       { ...ONE, snapshot: { meta: makeSnapshot(7, 5, 2), reset: false } },
       { ...ONE, snapshot: { meta: makeSnapshot(8, 5, 1), reset: true } },
-      { ...ONE, remove: true, hardState: hard(1, 0) },
-      { ...TWO, hardState: hard(1, 0) },
+      { ...ONE, remove: true, hardState: hardStateOf(1, 0) },
+      { ...TWO, hardState: hardStateOf(1, 0) },
     ];
     for (const update of bad) {
-      const good: LogUpdate = { ...ONE, hardState: hard(9, 0) };
+      const good: LogUpdate = { ...ONE, hardState: hardStateOf(9, 0) };
       await assert.rejects(db.append([good, update]), { code: "DL_ERR_INVALID_ARGUMENT" }, JSON.stringify(update));
     }
     assert.equal(await logText(db), before);
@@ -281,14 +281,14 @@ function order(each: Each): void {
     let db = await open();
     await db.append([
       first(3),
-      { ...ONE, blocks: [makeBlock(7, 3, 2)], hardState: hard(2, 1) },
-      { ...ONE, blocks: [makeBlock(7, 4, 2)], hardState: hard(2, 2) },
+      { ...ONE, blocks: [makeBlock(7, 3, 2)], hardState: hardStateOf(2, 1) },
+      { ...ONE, blocks: [makeBlock(7, 4, 2)], hardState: hardStateOf(2, 2) },
       { ...TWO, bootstrap: BOOTSTRAP },
       { ...TWO, remove: true },
     ]);
     for (let i = 0; i < 2; i++) {
       assert.deepEqual(await texts(db, 1, 4), ["7/1/1/", "7/2/1/", "7/3/2/", "7/4/2/"]);
-      assert.deepEqual(db.state(ONE)?.hardState, hard(2, 2));
+      assert.deepEqual(db.state(ONE)?.hardState, hardStateOf(2, 2));
       assert.deepEqual(db.list(), { present: [ONE], removed: [TWO] });
       await db.close();
       db = await open();
@@ -301,7 +301,7 @@ function order(each: Each): void {
     const settled: number[] = [];
     const all = [db.append([first(1)])];
     for (let i = 2; i <= 20; i++) {
-      all.push(db.append([{ ...ONE, blocks: [makeBlock(7, i, 1)], hardState: hard(1, i - 1) }]));
+      all.push(db.append([{ ...ONE, blocks: [makeBlock(7, i, 1)], hardState: hardStateOf(1, i - 1) }]));
     }
     all.push(db.append([]));
     for (const [i, promise] of all.entries()) void promise.then(() => settled.push(i));

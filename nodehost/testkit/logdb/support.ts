@@ -55,7 +55,7 @@ export function makeSnapshot(shardId: number, index: Index, term: Term): Snapsho
   return { shardId, replicaId: 1, index, term, membership: BOOTSTRAP.initial, sizeBytes: index * 10, directory };
 }
 
-export function hard(term: Term, commit: Index, vote = 0): HardState {
+export function hardStateOf(term: Term, commit: Index, vote = 0): HardState {
   return { term, vote, commit };
 }
 
@@ -89,7 +89,7 @@ export class LogModel {
     if (r === undefined) {
       const key = { shardId: update.shardId, replicaId: update.replicaId };
       const numbers = { first: 1, last: 0, precedingTerm: 0, entries: new Map() };
-      r = { key, bootstrap: BOOTSTRAP, hardState: hard(0, 0), snapshot: undefined, ...numbers };
+      r = { key, bootstrap: BOOTSTRAP, hardState: hardStateOf(0, 0), snapshot: undefined, ...numbers };
       this.replicas.set(id, r);
     }
     if (update.bootstrap !== undefined) r.bootstrap = update.bootstrap;
@@ -222,11 +222,11 @@ export class Workload {
     if (roll < 0.6)
       return { ...key, ...this.#append(key, hardState.commit + 1 + this.#int(last - hardState.commit + 1), term + 1) };
     if (roll < 0.7)
-      return { ...key, hardState: hard(term, hardState.commit + this.#int(last - hardState.commit + 1), 1) };
+      return { ...key, hardState: hardStateOf(term, hardState.commit + this.#int(last - hardState.commit + 1), 1) };
     if (roll < 0.75) {
       const index = last + this.#int(20);
       const snapshot = { meta: makeSnapshot(key.shardId, index, term), reset: true };
-      return { ...key, snapshot, hardState: hard(term, index) };
+      return { ...key, snapshot, hardState: hardStateOf(term, index) };
     }
     if (roll < 0.97 && hardState.commit >= r.first) {
       const index = r.first + this.#int(hardState.commit - r.first + 1);
@@ -252,6 +252,6 @@ export class Workload {
       next = clipped.last + 1;
     }
     const commit = Math.max(0, at - 1 + this.#int(next - at));
-    return { blocks, hardState: hard(term, commit, this.#int(3)) };
+    return { blocks, hardState: hardStateOf(term, commit, this.#int(3)) };
   }
 }

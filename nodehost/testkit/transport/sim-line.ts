@@ -1,7 +1,7 @@
 /** Preserves the order of data on a simulated connection. */
 import type { Env } from "../../../shared/env/env.js";
 
-/** The part of the simulated network that a SimLine needs. */
+/** The part of the simulated network that a SimOrderedChannel needs. */
 export interface Delays {
   readonly env: Env;
   /** A random delay for one transmission. */
@@ -9,7 +9,7 @@ export interface Delays {
 }
 
 /** One direction of a connection. Whenever a delay ends, the oldest data on its way arrives, so order is preserved. */
-export class SimLine {
+export class SimOrderedChannel {
   readonly #network: Delays;
   #travelling: (() => void)[] = [];
   #busyUntilMs = 0;

@@ -4,12 +4,12 @@ import type { WireMessage } from "../../../shared/raft/message.js";
 import type { HostPulse } from "../../../shared/raft/pulse.js";
 import type { Target, TimeMs } from "../../../shared/types/ids.js";
 import { FrameKind } from "../../transport/frame.js";
-import { checkExpectedHost, Lane, singleFrame } from "../../transport/hello.js";
+import { checkExpectedHost, encodeEmptyFrame, Lane } from "../../transport/hello.js";
 import { reconnectDelayMs } from "../../transport/limits.js";
 import { MessageBatch } from "../../transport/message-batch.js";
 import type { Hello } from "../../transport/port.js";
-import { SimLine } from "./sim-line.js";
-import { meet } from "./sim-meet.js";
+import { SimOrderedChannel } from "./sim-line.js";
+import { simulateHandshake } from "./sim-meet.js";
 import type { SimStation, SimWorld } from "./sim-world.js";
 
 /** Maximum number of messages kept while a connection is being opened. */
@@ -24,7 +24,7 @@ export class SimLink {
   #beatDue = false;
   #remote: SimStation | undefined;
   #address = "";
-  #line: SimLine;
+  #line: SimOrderedChannel;
   /** Number of connections so far. Events of earlier connections are ignored. */
   #generation = 0;
   #failures = 0;
@@ -34,7 +34,7 @@ export class SimLink {
     this.#local = local;
     this.#network = network;
     this.target = target;
-    this.#line = new SimLine(network);
+    this.#line = new SimOrderedChannel(network);
   }
 
   send(message: WireMessage): void {
@@ -100,7 +100,8 @@ export class SimLink {
       else batch.add(item);
     }
     const sequence = core.durableSequence();
-    const bytes = batch.count > 0 ? batch.take(sequence) : singleFrame(FrameKind.Messages, sequence, core.env.crc32);
+    const bytes =
+      batch.count > 0 ? batch.take(sequence) : encodeEmptyFrame(FrameKind.Messages, sequence, core.env.crc32);
     core.counters.bytesSent += bytes.length;
     const { knobs } = this.#network;
     const generation = this.#generation;
@@ -141,7 +142,7 @@ export class SimLink {
     }
     this.#address = address;
     this.#state = "connecting";
-    this.#line = new SimLine(this.#network);
+    this.#line = new SimOrderedChannel(this.#network);
     this.#line.after(() => this.#meet(generation, address));
   }
 
@@ -154,7 +155,7 @@ export class SimLink {
       this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", `nobody answers at ${address}`, { cause }));
       return;
     }
-    const met = meet(this.#local, remote, Lane.Messages, (peer) => checkExpectedHost(this.target, peer));
+    const met = simulateHandshake(this.#local, remote, Lane.Messages, (peer) => checkExpectedHost(this.target, peer));
     this.#line.after(() => {
       if (met !== undefined) {
         this.#local.core.refused(this.target, met.error, met.refusedBy === "peer");

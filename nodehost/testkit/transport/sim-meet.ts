@@ -1,21 +1,21 @@
 /** The handshake between two simulated hosts, encoded and decoded as on TCP. */
 import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
-import type { Ending } from "../../transport/connection.js";
+import type { ConnectionCloseReason } from "../../transport/connection.js";
 import { FRAME_HEADER_BYTES } from "../../transport/frame.js";
 import { Lane, PEER_ANSWERED, readHello, toOpError, writeHello } from "../../transport/hello.js";
 import type { Hello } from "../../transport/port.js";
 import type { SimStation } from "./sim-world.js";
 
 /** Lets both hosts check each other's hello. Returns an error if one refused, as `local` sees it. */
-export function meet(
+export function simulateHandshake(
   local: SimStation,
   remote: SimStation,
   lane: Lane,
   expect: (peer: Hello) => void,
-): Ending | undefined {
-  const ours = overTheWire(local, lane);
-  const theirs = overTheWire(remote, lane);
+): ConnectionCloseReason | undefined {
+  const ours = roundTripHello(local, lane);
+  const theirs = roundTripHello(remote, lane);
   try {
     remote.admit(ours, lane);
   } catch (cause) {
@@ -41,7 +41,7 @@ export function meet(
 }
 
 /** Returns a host's handshake message as the peer would decode it. */
-export function overTheWire(of: SimStation, lane: Lane): Hello {
+export function roundTripHello(of: SimStation, lane: Lane): Hello {
   const w = new ByteWriter();
   writeHello(w, { hello: of.core.hello(), lane }, of.core.env.crc32);
   return readHello(new ByteReader(w.view(), FRAME_HEADER_BYTES)).hello;

@@ -8,7 +8,7 @@ import type { TransportCore } from "../../transport/core.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader, type FrameSink } from "../../transport/frame.js";
 import { readError, toOpError, writeRefuse } from "../../transport/hello.js";
 import type { StreamLink } from "../../transport/snapshot-receiver.js";
-import { type Delays, SimLine } from "./sim-line.js";
+import { type Delays, SimOrderedChannel } from "./sim-line.js";
 
 /** Bytes on their way before `write` returns false, like the buffers of a socket. */
 const WINDOW_BYTES = 256 * 1024;
@@ -33,7 +33,7 @@ export interface PipeSide {
 export class PipeEnd implements StreamLink, FrameSink {
   readonly #network: PipeNetwork;
   readonly #side: PipeSide;
-  readonly #line: SimLine;
+  readonly #line: SimOrderedChannel;
   readonly #reader: FrameReader;
   #other: PipeEnd | undefined;
   #arrived: Uint8Array[] = [];
@@ -44,7 +44,7 @@ export class PipeEnd implements StreamLink, FrameSink {
   constructor(network: PipeNetwork, side: PipeSide) {
     this.#network = network;
     this.#side = side;
-    this.#line = new SimLine(network);
+    this.#line = new SimOrderedChannel(network);
     this.#reader = new FrameReader(side.core.env.crc32, this, side.core.limits.frameBytesMax);
     side.core.track(this);
   }

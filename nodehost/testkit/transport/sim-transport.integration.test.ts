@@ -6,7 +6,7 @@ import { ManualClock } from "../../../test/kit/manual-clock.js";
 import { SimNetwork } from "./sim-network.js";
 import type { SimKnobs } from "./sim-world.js";
 import { transportSuite } from "./suite.js";
-import { numbered } from "./suite-kit.js";
+import { numberedMessage } from "./suite-kit.js";
 import { Cluster, type TransportHarness } from "./test-cluster.js";
 
 class SimHarness implements TransportHarness {
@@ -42,7 +42,7 @@ async function run(
   const a = await c.host({ host: 1 });
   const b = await c.host({ host: 2 });
   for (let i = 0; i < 200; i++) {
-    c.send(a, b.hostId, numbered(2 * i), numbered(2 * i + 1));
+    c.send(a, b.hostId, numberedMessage(2 * i), numberedMessage(2 * i + 1));
     await c.delay(1);
   }
   await c.delay(100);
@@ -79,8 +79,8 @@ test("partitions block one or both directions, and heal", async () => {
   const c = new Cluster(harness);
   const a = await c.host({ host: 1 });
   const b = await c.host({ host: 2 });
-  c.send(a, b.hostId, numbered(0));
-  c.send(b, a.hostId, numbered(0));
+  c.send(a, b.hostId, numberedMessage(0));
+  c.send(b, a.hostId, numberedMessage(0));
   await b.recorder.until(() => b.recorder.received.length === 1);
   await a.recorder.until(() => a.recorder.received.length === 1);
   harness.network.block(a.address, b.address);

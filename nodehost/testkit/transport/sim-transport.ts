@@ -14,7 +14,7 @@ import { SnapshotReceiver } from "../../transport/snapshot-receiver.js";
 import { SnapshotSender } from "../../transport/snapshot-sender.js";
 import type { TcpTransportOptions } from "../../transport/tcp-transport.js";
 import { SimLink } from "./sim-link.js";
-import { meet, overTheWire } from "./sim-meet.js";
+import { roundTripHello, simulateHandshake } from "./sim-meet.js";
 import { PipeEnd } from "./sim-pipe.js";
 import type { SimStation, SimWorld } from "./sim-world.js";
 
@@ -145,7 +145,7 @@ export class SimTransport implements Transport, SimStation {
       sender.fail(new OpError("DL_ERR_UNREACHABLE", `nobody answers at ${address}`));
       return;
     }
-    const ending = meet(this, remote, Lane.Snapshot, (peer) => checkExpectedHost(target, peer));
+    const ending = simulateHandshake(this, remote, Lane.Snapshot, (peer) => checkExpectedHost(target, peer));
     if (ending !== undefined) {
       sender.fail(ending.error);
       return;
@@ -159,7 +159,7 @@ export class SimTransport implements Transport, SimStation {
         closed: (error) => sender.fail(error),
       },
     });
-    near.join(remote.acceptStream(overTheWire(this, Lane.Snapshot), near));
+    near.join(remote.acceptStream(roundTripHello(this, Lane.Snapshot), near));
     sender.opened(near);
   }
 

@@ -109,7 +109,7 @@ export function samplePulses(): HostPulse[] {
 }
 
 /** A small message that carries `round`, so that a test can identify it with `numberOf`. */
-export function numbered(round: number): WireMessage {
+export function numberedMessage(round: number): WireMessage {
   return { type: MessageType.HeartbeatResp, shardId: 5, from: 1, to: 2, term: 3, lineage: 0, round };
 }
 

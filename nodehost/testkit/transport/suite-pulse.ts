@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { ByteWriter } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { beginFrame, FrameKind, sealFrame } from "../../transport/frame.js";
-import { numbered, samplePulses } from "./suite-kit.js";
+import { numberedMessage, samplePulses } from "./suite-kit.js";
 import type { ClusterTest } from "./test-cluster.js";
 
 export function registerPulseTests(clusterTest: ClusterTest): void {
@@ -23,7 +23,7 @@ function registerOrderTests(clusterTest: ClusterTest): void {
     assert.deepEqual(a.recorder.connected, [{ target: b.hostId, peer: b.hello }]);
     assert.deepEqual(b.recorder.connected, [], "only who made the connection can send on it");
     a.transport.beat(b.hostId);
-    c.send(a, b.hostId, numbered(7));
+    c.send(a, b.hostId, numberedMessage(7));
     await b.recorder.until(() => b.recorder.received.length === 1);
     a.transport.beat(b.hostId);
     a.transport.flush();
@@ -38,10 +38,10 @@ function registerOrderTests(clusterTest: ClusterTest): void {
     await c.sendUntil(a, b.hostId, () => b.recorder.received.length > 0);
     const before = b.recorder.received.length;
     for (const [i, pulse] of samplePulses().entries()) {
-      a.transport.send(b.hostId, numbered(10 + i));
+      a.transport.send(b.hostId, numberedMessage(10 + i));
       a.transport.pulse(b.hostId, pulse);
     }
-    a.transport.send(b.hostId, numbered(99));
+    a.transport.send(b.hostId, numberedMessage(99));
     a.transport.flush();
     await b.recorder.until(() => b.recorder.numbers.at(-1) === 99);
     assert.deepEqual(

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { EntryBlock } from "../../../shared/raft/block.js";
 import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
-import { codeIs, numbered, numberOf, sampleBlock, sampleMessages } from "./suite-kit.js";
+import { codeIs, numberedMessage, numberOf, sampleBlock, sampleMessages } from "./suite-kit.js";
 import { registerPulseTests } from "./suite-pulse.js";
 import { registerSnapshotTests } from "./suite-snapshot.js";
 import { Cluster, type ClusterTest, type TransportHarness } from "./test-cluster.js";
@@ -37,7 +37,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     c.addressBook.addresses.delete(a.hostId);
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     assert.deepEqual(b.recorder.hellos, [a.hello]);
     assert.deepEqual(a.recorder.hellos, [b.hello]);
@@ -50,7 +50,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
   clusterTest("another deployment is refused, typed on both sides", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2, deploymentId: 78 });
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await a.recorder.until(() => a.recorder.refused.length === 1 && a.recorder.unreachable.length === 1);
     await b.recorder.until(() => b.recorder.refused.length === 1);
     assert.equal(a.recorder.refused[0]?.code, "DL_ERR_DEPLOYMENT_MISMATCH");
@@ -67,7 +67,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
     b.recorder.judge = () => {
       throw new OpError("DL_ERR_DATA_STALE", "sequence 41, seen 50");
     };
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await a.recorder.until(() => a.recorder.refused.length === 1 && a.recorder.unreachable.length === 1);
     assert.deepEqual(a.recorder.refused, [{ peer: b.hostId, code: "DL_ERR_DATA_STALE", byPeer: true }]);
     assert.equal(b.recorder.received.length, 0);
@@ -80,7 +80,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
     a.recorder.judge = () => {
       throw new OpError("DL_ERR_HOST_CLONED", "two nonces");
     };
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.refused.length === 1);
     await a.recorder.until(() => a.recorder.refused.length === 1);
     assert.deepEqual(b.recorder.refused, [{ peer: a.hostId, code: "DL_ERR_HOST_CLONED", byPeer: true }]);
@@ -93,7 +93,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
     const b = await c.host({ host: 2 });
     const expected = "00000000-0000-4000-8000-000000000009";
     c.addressBook.addresses.set(expected, b.address);
-    c.send(a, expected, numbered(1));
+    c.send(a, expected, numberedMessage(1));
     await a.recorder.until(() => a.recorder.unreachable.length === 1);
     assert.deepEqual(a.recorder.unreachable, [expected]);
     assert.equal(b.recorder.received.length, 0);
@@ -120,8 +120,8 @@ function registerMessageTests(clusterTest: ClusterTest): void {
     const b = await c.host({ host: 2 });
     const count = 20_000;
     for (let i = 0; i < count; i++) {
-      a.transport.send(b.hostId, numbered(i));
-      b.transport.send(a.hostId, numbered(i));
+      a.transport.send(b.hostId, numberedMessage(i));
+      b.transport.send(a.hostId, numberedMessage(i));
       if (i % 100 === 99) {
         a.transport.flush();
         b.transport.flush();
@@ -163,9 +163,9 @@ function registerMessageTests(clusterTest: ClusterTest): void {
   clusterTest("nothing leaves before flush", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
-    a.transport.send(b.hostId, numbered(2));
+    a.transport.send(b.hostId, numberedMessage(2));
     await c.delay(20);
     assert.deepEqual(b.recorder.numbers, [1]);
     a.transport.flush();
@@ -177,7 +177,7 @@ function registerFailureTests(clusterTest: ClusterTest): void {
   clusterTest("a peer that restarts is reached again, and told apart by its incarnation", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     await b.transport.close();
     await c.sendUntil(a, b.hostId, () => a.recorder.unreachable.length > 0);
@@ -194,7 +194,7 @@ function registerFailureTests(clusterTest: ClusterTest): void {
     await gone.transport.close();
     const unknown = "00000000-0000-4000-8000-000000000099";
     for (const target of [unknown, gone.address, "not an address:x"]) {
-      c.send(a, target, numbered(1), numbered(2));
+      c.send(a, target, numberedMessage(1), numberedMessage(2));
       await a.recorder.until(() => a.recorder.unreachable.includes(target));
       await c.delay(5);
       assert.equal(a.recorder.unreachable.filter((t) => t === target).length, 1, "once per failure");
@@ -206,7 +206,7 @@ function registerFailureTests(clusterTest: ClusterTest): void {
   clusterTest("an address that changes is followed", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     const moved = await c.host({ host: 2, incarnation: 2 });
     assert.notEqual(moved.address, b.address);
@@ -220,12 +220,12 @@ function registerFailureTests(clusterTest: ClusterTest): void {
     b.recorder.afterMessages = () => {
       closing ??= b.transport.close();
     };
-    for (let i = 0; i < 50; i++) c.send(a, b.hostId, numbered(i));
+    for (let i = 0; i < 50; i++) c.send(a, b.hostId, numberedMessage(i));
     await b.recorder.until(() => closing !== undefined);
     await closing;
     const seen = { received: b.recorder.received.length, unreachable: b.recorder.unreachable.length };
     await c.sendUntil(a, b.hostId, () => a.recorder.unreachable.length > 0);
-    c.send(b, a.hostId, numbered(1));
+    c.send(b, a.hostId, numberedMessage(1));
     await c.delay(50);
     assert.deepEqual({ received: b.recorder.received.length, unreachable: b.recorder.unreachable.length }, seen);
     assert.equal(a.recorder.received.length, 0);
@@ -251,7 +251,7 @@ function registerBadPeerTests(clusterTest: ClusterTest): void {
     const bad = new EntryBlock(bytes, 3, false, { index: 1, count: 1 }, { first: 1, last: 1 });
     const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
     const message: WireMessage = { ...head, prevIndex: 0, prevTerm: 0, commit: 0, blocks: [bad] };
-    c.send(a, b.hostId, numbered(1), message, numbered(2));
+    c.send(a, b.hostId, numberedMessage(1), message, numberedMessage(2));
     await a.recorder.until(() => a.recorder.refused.length === 1 && a.recorder.unreachable.length === 1);
     await b.recorder.until(() => b.recorder.refused.length === 1);
     assert.deepEqual(a.recorder.refused, [{ peer: b.hostId, code: "DL_ERR_MALFORMED", byPeer: true }]);
@@ -265,11 +265,11 @@ function registerBadPeerTests(clusterTest: ClusterTest): void {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     const bad = await c.host({ host: 3 });
-    c.send(a, b.hostId, numbered(1));
+    c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     for (let i = 0; i < 10; i++) {
       await c.harness.inject(bad.hello, b.address, new Uint8Array(100).fill(i * 25));
-      c.send(a, b.hostId, numbered(2 + i));
+      c.send(a, b.hostId, numberedMessage(2 + i));
     }
     await b.recorder.until(() => b.recorder.received.length === 11 && b.transport.stats().malformedFrames === 10);
     assert.deepEqual(b.recorder.numbers, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
@@ -283,7 +283,7 @@ function registerVersionTests(clusterTest: ClusterTest): void {
     clusterTest(`a host that only speaks wire version ${version} is refused, typed on both sides`, async (c) => {
       const a = await c.host({ host: 1 });
       const b = await c.host({ host: 2, wireVersions: [version, version] });
-      c.send(a, b.hostId, numbered(1));
+      c.send(a, b.hostId, numberedMessage(1));
       await a.recorder.until(() => a.recorder.refused.length === 1);
       await b.recorder.until(() => b.recorder.refused.length === 1);
       assert.equal(a.recorder.refused[0]?.code, "DL_ERR_VERSION");
@@ -295,8 +295,8 @@ function registerVersionTests(clusterTest: ClusterTest): void {
   clusterTest("a host that also speaks other wire versions is accepted", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2, wireVersions: [1, 3] });
-    c.send(a, b.hostId, numbered(1));
-    c.send(b, a.hostId, numbered(2));
+    c.send(a, b.hostId, numberedMessage(1));
+    c.send(b, a.hostId, numberedMessage(2));
     await b.recorder.until(() => b.recorder.numbers.includes(1));
     await a.recorder.until(() => a.recorder.numbers.includes(2));
   });

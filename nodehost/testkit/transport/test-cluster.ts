@@ -5,7 +5,7 @@ import type { DetailedStats } from "../../transport/core.js";
 import type { TransportLimits } from "../../transport/limits.js";
 import type { Hello, Transport } from "../../transport/port.js";
 import type { TcpTransportOptions } from "../../transport/tcp-transport.js";
-import { MemoryAddressBook, numbered, Recorder } from "./suite-kit.js";
+import { MemoryAddressBook, numberedMessage, Recorder } from "./suite-kit.js";
 
 /** A transport with detailed counters. */
 export interface TestedTransport extends Transport {
@@ -93,7 +93,7 @@ export class Cluster {
   /** Sends repeatedly, like a replica, until the condition holds. */
   async sendUntil(from: TestHost, target: string, met: () => boolean): Promise<void> {
     while (!met()) {
-      this.send(from, target, numbered(1));
+      this.send(from, target, numberedMessage(1));
       await this.delay(20);
     }
   }

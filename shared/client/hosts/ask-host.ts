@@ -7,9 +7,9 @@ import type { HostId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
 import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
-import { CONNECT_MS, RESPONSE_MS } from "./timing.js";
+import { CONNECT_MS, HEALTHY_RESPONSE_MS } from "./timing.js";
 
-export interface HostQuestion {
+export interface HostIdentityRequest {
   readonly apiAddress: string;
   /** The host to which the question is relayed. Default: the host at `apiAddress` answers for itself. */
   readonly about?: HostId | undefined;
@@ -24,10 +24,13 @@ export interface HostQuestion {
  * Its answer is accepted although its version is too old to be supported otherwise. Without that answer, `recover`
  * would mistake a running host for a lost one.
  */
-export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
+export async function askHost(access: Access, { apiAddress, about, signal }: HostIdentityRequest): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
   const channel = openChannel(apiAddress, access);
-  const limit = { timeoutMs: about === undefined ? CONNECT_MS : CONNECT_MS + RESPONSE_MS, ...(signal && { signal }) };
+  const limit = {
+    timeoutMs: about === undefined ? CONNECT_MS : CONNECT_MS + HEALTHY_RESPONSE_MS,
+    ...(signal && { signal }),
+  };
   try {
     const reply = await channel.call(NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);
     const replicas = reply.replicas.map(({ shardId, replicaId, isLeader }) => {

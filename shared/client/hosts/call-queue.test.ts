@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { QueuedCall } from "./call-lane.js";
-import { CallQueue, SHARD_WINDOW_BYTES, WAITING_MAX } from "./call-queue.js";
+import { CallQueue, QUEUED_CALLS_MAX, SHARD_WINDOW_BYTES } from "./call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;
@@ -121,9 +121,9 @@ test("calls that end while they wait are not sent, and release everything", () =
 
 test("a burst waits as a whole up to the limit, which leaves other shards their turn", () => {
   const { add, names, rejected } = open(2);
-  add(1, WAITING_MAX + 2);
+  add(1, QUEUED_CALLS_MAX + 2);
   add(2);
-  assert.deepEqual([names(), rejected], [["1.0", "2.0"], [`1.${WAITING_MAX + 1}`]]);
+  assert.deepEqual([names(), rejected], [["1.0", "2.0"], [`1.${QUEUED_CALLS_MAX + 1}`]]);
 });
 
 test("a shard that holds half of a large window leaves slots for other shards when the window shrinks", () => {
@@ -203,7 +203,7 @@ test("a stalled queue is not mistaken for an overload", () => {
 
 test("a burst of repeatable calls may exceed the limit of waiting calls", () => {
   const { queue, add } = open(2);
-  add(1, WAITING_MAX + 1);
+  add(1, QUEUED_CALLS_MAX + 1);
   assert.deepEqual([queue.sheds(1, 1_000, true), queue.sheds(1, 1_000, false)], [false, true]);
 });
 

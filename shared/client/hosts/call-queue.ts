@@ -31,7 +31,7 @@ const LARGE_BYTES = 32 * 1024;
  * Once this many calls wait for one host, new calls are rejected for every shard that already has waiting calls. Calls
  * that are safe to repeat (`isRepeatable`) are exempt.
  */
-export const WAITING_MAX = 131_072;
+export const QUEUED_CALLS_MAX = 131_072;
 /** A call has waited for long if it has used up this fraction of its timeout. */
 const LONG_WAIT_SHARE = 1 / 4;
 
@@ -116,7 +116,7 @@ export class CallQueue<Call extends QueuedCall> {
     const shard = this.#waiting === 0 ? undefined : this.#shards.get(shardId);
     if (shard === undefined || !hasWaiting(shard)) return false;
     const lane = call === undefined ? shard.main : laneOf(shard, call);
-    const isFull = !isRepeatable && this.#waiting >= WAITING_MAX;
+    const isFull = !isRepeatable && this.#waiting >= QUEUED_CALLS_MAX;
     const progress = { open: shard.open, progressMs: this.#progressMsOf(shard, lane), nowMs: this.#nowMs };
     if (!isFull && !lane.wouldWaitTooLong(timeoutMs, progress)) return false;
     lane.overload.noteRejection(timeoutMs, this.#nowMs);

@@ -12,11 +12,11 @@ import type { Connection } from "./connection.js";
 import { NEVER } from "./fate.js";
 import { HostLink } from "./host-link.js";
 import { Liveness } from "./liveness.js";
-import { type Question, type RepeatableCall, requestOf } from "./open-calls.js";
+import { innerRequestOf, type RepeatableCall, type StreamCallRequest } from "./open-calls.js";
 
 const GREETING: CallsReplySent = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
 
-function parentOf({ propose }: Question, endMs: number, remainingMs: number): RepeatableCall {
+function parentOf({ propose }: StreamCallRequest, endMs: number, remainingMs: number): RepeatableCall {
   return {
     endMs,
     remainingMs,
@@ -53,7 +53,7 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
     written,
     propose: (timeoutMs: number) => link.ask(1, { propose: { shardId: 1 } }, { timeoutMs }).catch((error) => error),
     /** One attempt of 2 s of a call that has `callMs`. Resolves to the time at which it ended, and how. */
-    attempt: (question: Question, callMs: number) =>
+    attempt: (question: StreamCallRequest, callMs: number) =>
       link.ask(1, question, { timeoutMs: 2_000, parent: parentOf(question, nowMs + callMs, callMs) }).then(
         () => `answer at ${nowMs}`,
         () => `timeout at ${nowMs}`,
@@ -188,7 +188,7 @@ test("a host gets the remaining time of the call, and a forwarder only that of t
   const { written, attempt, pass } = openLink(t);
   for (const question of [{ read: {} }, { forward: { objectCall: {} } }]) void attempt(question, 10_000);
   await pass(50);
-  const timeouts = written.flatMap(({ calls }) => calls ?? []).map((call) => requestOf(call).timeoutMs);
+  const timeouts = written.flatMap(({ calls }) => calls ?? []).map((call) => innerRequestOf(call).timeoutMs);
   assert.deepEqual(timeouts, [9_950, 1_950]);
 });
 

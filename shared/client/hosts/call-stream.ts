@@ -15,9 +15,9 @@ import type { ClientEnv } from "../../env/plain-env.js";
 import { hasReason, isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
-import { outsideWindow } from "../../types/features.js";
+import { peerTooOldMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
-import { leaveStream } from "../../wire/grpc.js";
+import { cancelStreamQuietly } from "../../wire/grpc.js";
 import {
   type AnswerSent,
   type CallsReplySent,
@@ -26,26 +26,26 @@ import {
   errorWithOutcome,
   opErrorOf,
 } from "../../wire/index.js";
-import { CallQueue, WAITING_MAX } from "./call-queue.js";
+import { CallQueue, QUEUED_CALLS_MAX } from "./call-queue.js";
 import type { Connection } from "./connection.js";
-import { decideFate, NEVER } from "./fate.js";
-import { Gathering, HANGING_MS } from "./gathering.js";
+import { decideAttemptAction, NEVER } from "./fate.js";
+import { CallBatchingPolicy, HANGING_MS } from "./gathering.js";
 import {
   CallBlock,
   type CallLimit,
+  copyToNewBuffer,
+  createObjectReply,
+  createSingleCall,
   isPacked,
-  leaderOf,
+  knownLeaderFromWire,
   type ObjectReply,
   OpenCall,
-  objectReplyOf,
-  ownBytes,
+  objectReplyFromWire,
   type PackedCall,
-  type Question,
-  replyOf,
   type Settler,
   type SingleCall,
   type SingleTransport,
-  singleCall,
+  type StreamCallRequest,
   singleToWire,
 } from "./open-calls.js";
 import { CONNECT_MS, GRACE_MS, POLL_MS } from "./timing.js";
@@ -71,7 +71,7 @@ export class BacklogError extends OpError {
 /** The error for a host that is older than the previous release. The call was not sent. */
 export class OldHostError extends OpError {
   constructor(address: string) {
-    super("DL_ERR_VERSION", `${address} ${outsideWindow(undefined)}`);
+    super("DL_ERR_VERSION", `${address} ${peerTooOldMessage(undefined)}`);
   }
 }
 
@@ -146,7 +146,7 @@ export class CallStream {
   #outgoingWeight = 0;
   /** The part of the window that separate gRPC calls use. */
   #separateWeight = 0;
-  readonly #gathering = new Gathering();
+  readonly #gathering = new CallBatchingPolicy();
   /** The timer that sends the outgoing calls. It is set while they wait for more calls to share their message. */
   #wait: TimerHandle | undefined;
   #isScheduled = false;
@@ -218,10 +218,10 @@ export class CallStream {
   }
 
   /** Sends a call. Rejects with an OpError whose `outcome` says whether the call had an effect. */
-  ask<T>(shardId: ShardId, question: Question, limit: CallLimit, transport: SingleTransport<T>): Promise<T> {
+  ask<T>(shardId: ShardId, question: StreamCallRequest, limit: CallLimit, transport: SingleTransport<T>): Promise<T> {
     if (question.objectCall && !this.#takesBlocks) return Promise.reject(new OldHostError(this.#connection.address));
     return new Promise<T>((resolve, reject) => {
-      const call = singleCall(shardId, question, { resolve, reject }, limit);
+      const call = createSingleCall(shardId, question, { resolve, reject }, limit);
       call.transport = transport;
       this.#add(call, limit.signal);
     });
@@ -261,7 +261,7 @@ export class CallStream {
   /** Closes the stream. Calls that are sent and not answered end `unknown`. */
   close(): void {
     if (this.#isMute) this.#duplex.cancel();
-    else leaveStream(this.#duplex);
+    else cancelStreamQuietly(this.#duplex);
     this.#end(new OpError("DL_ERR_CANCELED", "the client was closed"));
   }
 
@@ -430,11 +430,11 @@ export class CallStream {
   #answerBlock(block: CallBlock, answer: AnswerSent): boolean {
     const { objectBlock, error, position } = answer;
     if (objectBlock) {
-      const leader = leaderOf(objectBlock);
-      unpackAnswers(ownBytes(objectBlock.answers), (at, index, refusal, value) => {
-        this.#answered(block, at)?.resolve(replyOf(value, refusal, index, leader));
+      const leader = knownLeaderFromWire(objectBlock);
+      unpackAnswers(copyToNewBuffer(objectBlock.answers), (at, index, refusal, value) => {
+        this.#answered(block, at)?.resolve(createObjectReply(value, refusal, index, leader));
       });
-    } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectReplyOf(answer));
+    } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectReplyFromWire(answer));
     else {
       const failure = errorFromWire(error);
       for (const at of position ? [position - 1] : block.calls.keys())
@@ -490,7 +490,7 @@ export class CallStream {
     this.#checkSent(nowMs);
     this.#queue.advance(nowMs);
     // A very long queue is checked less often, so that the checks take a bounded share of the time.
-    if (++this.#ticks % Math.ceil(this.#queue.waiting / WAITING_MAX) === 0) this.#checkWaiting(nowMs);
+    if (++this.#ticks % Math.ceil(this.#queue.waiting / QUEUED_CALLS_MAX) === 0) this.#checkWaiting(nowMs);
     const isIdle = this.#open.size === 0 && this.#separateWeight === 0 && this.#queue.waiting === 0;
     if (isIdle && !this.#isEnded && nowMs - this.#usedMs >= IDLE_MS) {
       this.#isEnded = true;
@@ -510,7 +510,9 @@ export class CallStream {
       const quietMs = nowMs - Math.max(call.startedMs, call.progressMs, this.#askedWaitsMs);
       if (quietMs >= (call.isSettled ? ASK_WAIT_MS : Math.min(ASK_WAIT_MS, call.limitMs / 2)))
         slowShardIds.add(call.shardId);
-      const fate = call.isSettled ? "wait" : decideFate(call, state, Math.max(trafficMs, call.progressMs), nowMs);
+      const fate = call.isSettled
+        ? "wait"
+        : decideAttemptAction(call, state, Math.max(trafficMs, call.progressMs), nowMs);
       if (fate === "hold") call.parent?.onHeld();
       else if (fate !== "wait") this.#abandon(call);
     };
@@ -553,7 +555,7 @@ export class CallStream {
     const { state } = this.#connection.liveness;
     let stalled: OpError | undefined;
     this.#queue.forEachWaiting((call, progressMs) => {
-      const fate = call.isSettled ? "wait" : decideFate(call, state, progressMs, nowMs);
+      const fate = call.isSettled ? "wait" : decideAttemptAction(call, state, progressMs, nowMs);
       if (fate === "fail") this.#rejectSoon(call);
       else if (fate === "move") {
         stalled ??= this.#backlogError(true);

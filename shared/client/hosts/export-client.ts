@@ -3,7 +3,7 @@ import { Access, type ClientAccess } from "../../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Connection } from "./connection.js";
-import { HostLink, limitOf } from "./host-link.js";
+import { createCallLimit, HostLink } from "./host-link.js";
 
 /** See proto/backups.proto for the requests. */
 export class ExportClient {
@@ -31,7 +31,7 @@ export class ExportClient {
     piece: Readonly<{ shardId: ShardId; offset: number; data: Uint8Array; description: string }>,
     timeoutMs: number,
   ): Promise<void> {
-    await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, limitOf(timeoutMs));
+    await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, createCallLimit(timeoutMs));
   }
 
   /** Starts the first replica of a restored shard from its upload. */
@@ -45,7 +45,7 @@ export class ExportClient {
     }>,
     timeoutMs: number,
   ): Promise<void> {
-    await this.#link.call(NODE_HOST_SERVICE.importUpload, request, limitOf(timeoutMs));
+    await this.#link.call(NODE_HOST_SERVICE.importUpload, request, createCallLimit(timeoutMs));
   }
 
   close(): void {

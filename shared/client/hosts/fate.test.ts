@@ -1,7 +1,14 @@
 /** When an attempt without an answer moves to another host or fails. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type AttemptState, type BlockingCall, decideFate, type HostState, holdUntilMs, NEVER } from "./fate.js";
+import {
+  type AttemptState,
+  type BlockingCall,
+  decideAttemptAction,
+  type HostState,
+  holdUntilMs,
+  NEVER,
+} from "./fate.js";
 
 const HEALTHY: HostState = { isSilent: false, blockedFromMs: NEVER, blockedToMs: NEVER, pausedMs: NEVER };
 const gone = (nowMs: number): HostState => ({ ...HEALTHY, isSilent: nowMs >= 2_000 });
@@ -19,7 +26,7 @@ function endOf({ host = () => HEALTHY, progressUntilMs = NEVER, timeoutMs = 10_0
   const call = { timeoutMs, endMs: timeoutMs, isKnownQuick: false, isSuspect: false, hasOtherHosts: true, ...given };
   const attempt = { isSent: true, startedMs: 0, limitMs: 3_000, holdUntilMs: holdUntilMs(call), ...call };
   for (let nowMs = attempt.startedMs; ; nowMs += 50) {
-    const fate = decideFate(attempt, host(nowMs), Math.min(nowMs, progressUntilMs), nowMs);
+    const fate = decideAttemptAction(attempt, host(nowMs), Math.min(nowMs, progressUntilMs), nowMs);
     if (fate === "move" || fate === "fail") return `${fate} at ${nowMs}`;
   }
 }

@@ -10,7 +10,7 @@
  * This file is pure. All times are milliseconds on the client's clock.
  */
 import { LIMITS } from "../../limits.js";
-import { DEFAULT_TIMEOUT_MS, RESPONSE_MS, SILENCE_MS } from "./timing.js";
+import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MS, SILENCE_MS } from "./timing.js";
 
 /**
  * What to do with an unanswered attempt of a call:
@@ -20,7 +20,7 @@ import { DEFAULT_TIMEOUT_MS, RESPONSE_MS, SILENCE_MS } from "./timing.js";
  * - `move`: the attempt ends, and the call continues on another host.
  * - `fail`: the call has no time left.
  */
-export type Fate = "wait" | "hold" | "move" | "fail";
+export type AttemptDecision = "wait" | "hold" | "move" | "fail";
 
 /** The timestamp of an event that has not happened. It is earlier than every real time. */
 export const NEVER = Number.NEGATIVE_INFINITY;
@@ -54,14 +54,20 @@ export interface HostState {
  * data was transferred. An attempt that makes progress is not overdue, because moving it would only lose its position
  * in the queue, or transfer the same data again.
  */
-export function decideFate(attempt: AttemptState, host: HostState, progressMs: number, nowMs: number): Fate {
+export function decideAttemptAction(
+  attempt: AttemptState,
+  host: HostState,
+  progressMs: number,
+  nowMs: number,
+): AttemptDecision {
   const { startedMs, endMs } = attempt;
   if (nowMs >= endMs) return "fail";
   const isOverdue = nowMs - Math.max(startedMs, progressMs) >= attempt.limitMs;
   if (!isOverdue && !host.isSilent) return "wait";
   // This process was paused during the attempt, so wait a little longer. The answer may have arrived without being read
   // yet, and a host in the same process was paused too.
-  if (startedMs < host.pausedMs && nowMs < Math.min(host.pausedMs + SILENCE_MS, endMs - RESPONSE_MS)) return "wait";
+  if (startedMs < host.pausedMs && nowMs < Math.min(host.pausedMs + SILENCE_MS, endMs - HEALTHY_RESPONSE_MS))
+    return "wait";
   if (!attempt.isSent || attempt.holdUntilMs === NEVER) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
@@ -92,5 +98,5 @@ export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOthe
   // A timeout above the default is how a caller announces a slow call.
   if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER;
   // Another host gets the last moments of the call, because this host may be frozen permanently.
-  return endMs - RESPONSE_MS;
+  return endMs - HEALTHY_RESPONSE_MS;
 }

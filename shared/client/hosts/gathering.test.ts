@@ -1,10 +1,10 @@
 /** When new calls wait for those in flight. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Gathering } from "./gathering.js";
+import { CallBatchingPolicy } from "./gathering.js";
 
-function after(...latenciesMs: number[]): Gathering {
-  const gathering = new Gathering();
+function after(...latenciesMs: number[]): CallBatchingPolicy {
+  const gathering = new CallBatchingPolicy();
   for (const ms of latenciesMs) gathering.onAnswer(ms);
   gathering.tick(0);
   return gathering;

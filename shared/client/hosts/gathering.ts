@@ -12,11 +12,11 @@ const BUSY_CALLS = 8;
 /** Once this many calls have been collected, their message is sent without further delay. */
 const ENOUGH_CALLS = 128;
 /** The most time that a call may lose in order to share a message, or a batch of object calls, with other calls. */
-export const GATHER_MAX_MS = 10;
+export const BATCH_DELAY_MAX_MS = 10;
 /** A call that has been unanswered for this long counts as hanging. New calls are not delayed for its sake. */
 export const HANGING_MS = 100;
 
-export class Gathering {
+export class CallBatchingPolicy {
   /** The shortest latency in the last period that had answers, and in the current period. */
   #shortestMs = 0;
   #shortestSinceMs = Number.POSITIVE_INFINITY;
@@ -42,6 +42,6 @@ export class Gathering {
    */
   waitMs(gathered: number, inFlight: number): number {
     if (inFlight - this.#hanging < BUSY_CALLS || gathered >= ENOUGH_CALLS) return 0;
-    return Math.floor(Math.min(2 * this.#shortestMs, 2 * this.#shortestSinceMs, GATHER_MAX_MS));
+    return Math.floor(Math.min(2 * this.#shortestMs, 2 * this.#shortestSinceMs, BATCH_DELAY_MAX_MS));
   }
 }

@@ -6,7 +6,7 @@
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
-import { type BytesInput, copiedInput, inputBytes, inputList } from "../../input/input-bytes.js";
+import { type BytesInput, copyInputBytes, inputBytes, inputBytesList } from "../../input/input-bytes.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../types/ids.js";
@@ -22,8 +22,14 @@ import {
   registryChangeFromWire,
 } from "../../wire/index.js";
 import { Connection } from "./connection.js";
-import { attemptLimitOf, type ClientCallOptions, checkUint, HostLink, limitOf } from "./host-link.js";
-import { type ObjectReply, objectCallOf, objectReplyOf, ownBytes, type Settler } from "./open-calls.js";
+import { type ClientCallOptions, checkUint, createAttemptLimit, createCallLimit, HostLink } from "./host-link.js";
+import {
+  copyToNewBuffer,
+  type ObjectReply,
+  objectCallToWire,
+  objectReplyFromWire,
+  type Settler,
+} from "./open-calls.js";
 import { DEFAULT_TIMEOUT_MS } from "./timing.js";
 
 export type { ClientCallOptions } from "./host-link.js";
@@ -121,7 +127,7 @@ export class HostClient {
    * Opens the call stream ahead of the first call. A failure is ignored, because that call will report it. @internal
    */
   prepare(): void {
-    this.#link.prepare(limitOf(DEFAULT_TIMEOUT_MS)).catch(() => {});
+    this.#link.prepare(createCallLimit(DEFAULT_TIMEOUT_MS)).catch(() => {});
   }
 
   /**
@@ -130,7 +136,7 @@ export class HostClient {
    */
   propose(shardId: ShardId, command: BytesInput, options?: ProposeOptions): Promise<ProposeAnswer> {
     try {
-      return this.sendProposal(shardId, copiedInput(command, "command"), options);
+      return this.sendProposal(shardId, copyInputBytes(command, "command"), options);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -141,7 +147,12 @@ export class HostClient {
    * applied soon. This does not wait for the state machine, and does not return its result.
    */
   async commit(shardId: ShardId, command: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
-    const { value, data, ...answer } = await this.sendProposal(shardId, copiedInput(command, "command"), options, true);
+    const { value, data, ...answer } = await this.sendProposal(
+      shardId,
+      copyInputBytes(command, "command"),
+      options,
+      true,
+    );
     return answer;
   }
 
@@ -156,7 +167,7 @@ export class HostClient {
       const timeoutMs = this.#timeoutOf(options, PROPOSE_OPTIONS);
       const session = options?.session ?? null;
       const propose = { shardId, command, timeoutMs, session, atCommit };
-      return this.#link.askFor(shardId, { propose }, attemptLimitOf(timeoutMs, options), proposeAnswerOf);
+      return this.#link.askFor(shardId, { propose }, createAttemptLimit(timeoutMs, options), proposeAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -174,12 +185,16 @@ export class HostClient {
     const timeoutMs = this.#timeoutOf(options);
     const request = {
       shardId,
-      commands: inputList(commands, "commands").map((bytes) => Buffer.from(bytes)),
+      commands: inputBytesList(commands, "commands").map((bytes) => Buffer.from(bytes)),
       timeoutMs,
     };
-    const limit = limitOf(timeoutMs, options?.signal);
+    const limit = createCallLimit(timeoutMs, options?.signal);
     const { proposeBatch: reply } = await this.#link.ask(shardId, { proposeBatch: request }, limit);
-    return (reply?.results ?? []).map((r) => ({ value: r.value ?? 0, data: ownBytes(r.data), index: r.index ?? 0 }));
+    return (reply?.results ?? []).map((r) => ({
+      value: r.value ?? 0,
+      data: copyToNewBuffer(r.data),
+      index: r.index ?? 0,
+    }));
   }
 
   /**
@@ -197,8 +212,8 @@ export class HostClient {
       const { stale = false, maxAgeMs = 0 } = options ?? {};
       checkUint("maxAgeMs", maxAgeMs);
       if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
-      const read = { shardId, query: copiedInput(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
-      return this.#link.askFor(shardId, { read }, attemptLimitOf(timeoutMs, options), readAnswerOf);
+      const read = { shardId, query: copyInputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
+      return this.#link.askFor(shardId, { read }, createAttemptLimit(timeoutMs, options), readAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -210,9 +225,9 @@ export class HostClient {
       const timeoutMs = this.#timeoutOf(options);
       if (address === undefined) this.sendObjectCall(call, timeoutMs, options?.signal, { resolve, reject });
       else {
-        const limit = attemptLimitOf(timeoutMs, options);
-        const forward = { address, objectCall: objectCallOf(call, limit) };
-        resolve(this.#link.askFor(call.shardId, { forward }, limit, objectReplyOf));
+        const limit = createAttemptLimit(timeoutMs, options);
+        const forward = { address, objectCall: objectCallToWire(call, limit) };
+        resolve(this.#link.askFor(call.shardId, { forward }, limit, objectReplyFromWire));
       }
     });
   }
@@ -228,7 +243,7 @@ export class HostClient {
     settler: Settler<ObjectReply>,
   ): void {
     try {
-      this.#link.askObject(call, limitOf(timeoutMs, signal, settler.parent), settler);
+      this.#link.askObject(call, createCallLimit(timeoutMs, signal, settler.parent), settler);
     } catch (error) {
       settler.reject(error);
     }
@@ -246,7 +261,7 @@ export class HostClient {
     return await this.#link.askFor(
       shardId,
       question,
-      attemptLimitOf(timeoutMs, options),
+      createAttemptLimit(timeoutMs, options),
       (answer) => answer.objectList?.keys ?? [],
     );
   }
@@ -280,10 +295,11 @@ export class HostClient {
     const replies = this.#link.newest(
       NODE_HOST_SERVICE.watch,
       request,
-      attemptLimitOf(timeoutMs, options),
+      createAttemptLimit(timeoutMs, options),
       leavesSilent,
     );
-    for await (const { found, data, index } of replies) yield { value: found ? ownBytes(data) : undefined, index };
+    for await (const { found, data, index } of replies)
+      yield { value: found ? copyToNewBuffer(data) : undefined, index };
   }
 
   /** Opens a session. The returned state is ready for the first proposal. */
@@ -292,19 +308,23 @@ export class HostClient {
     return await this.#link.call(
       NODE_HOST_SERVICE.openSession,
       { shardId, timeoutMs },
-      attemptLimitOf(timeoutMs, options),
+      createAttemptLimit(timeoutMs, options),
     );
   }
 
   /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
   async closeSession(session: SessionState, options?: ClientCallOptions): Promise<void> {
     const timeoutMs = this.#timeoutOf(options);
-    await this.#link.call(NODE_HOST_SERVICE.closeSession, { session, timeoutMs }, attemptLimitOf(timeoutMs, options));
+    await this.#link.call(
+      NODE_HOST_SERVICE.closeSession,
+      { session, timeoutMs },
+      createAttemptLimit(timeoutMs, options),
+    );
   }
 
   /** The host's report about itself and its replicas. */
   async info(options?: ClientCallOptions): Promise<NodeHostInfo> {
-    const call = limitOf(this.#timeoutOf(options), options?.signal);
+    const call = createCallLimit(this.#timeoutOf(options), options?.signal);
     return nodeHostInfoFromWire(await this.#link.call(NODE_HOST_SERVICE.getNodeHostInfo, {}, call));
   }
 
@@ -313,7 +333,7 @@ export class HostClient {
     const timeoutMs = this.#timeoutOf(options);
     checkUint("shardId", shardId);
     const request = { shardId, timeoutMs };
-    const limit = limitOf(timeoutMs, options?.signal);
+    const limit = createCallLimit(timeoutMs, options?.signal);
     return membershipFromWire(await this.#link.call(NODE_HOST_SERVICE.getShardMembership, request, limit));
   }
 
@@ -391,7 +411,7 @@ export class HostClient {
     checkUint("shardId", shardId);
     checkUint("targetReplicaId", targetReplicaId);
     const request = { shardId, targetReplicaId, timeoutMs };
-    const limit = limitOf(timeoutMs, options?.signal);
+    const limit = createCallLimit(timeoutMs, options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.requestLeaderTransfer, request, limit);
     return { leaderId: reply.leaderId ?? 0, term: reply.term ?? 0 };
   }
@@ -456,7 +476,7 @@ export class HostClient {
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.requestSnapshot,
       request,
-      limitOf(timeoutMs, options?.signal),
+      createCallLimit(timeoutMs, options?.signal),
     );
     return reply.index ?? 0;
   }
@@ -473,7 +493,11 @@ export class HostClient {
     this.#check.names(range, { firstIndex: true, lastIndex: true, maxBytes: true });
     const { firstIndex, lastIndex, maxBytes = 0 } = range;
     const request = { shardId, firstIndex, lastIndex, maxBytes, timeoutMs };
-    const reply = await this.#link.call(NODE_HOST_SERVICE.queryRaftLog, request, limitOf(timeoutMs, options?.signal));
+    const reply = await this.#link.call(
+      NODE_HOST_SERVICE.queryRaftLog,
+      request,
+      createCallLimit(timeoutMs, options?.signal),
+    );
     return {
       code: reply.outOfRange === true ? "outOfRange" : "completed",
       firstIndex: reply.firstIndex ?? 0,
@@ -497,7 +521,7 @@ export class HostClient {
     const replies = this.#link.newest(
       NODE_HOST_SERVICE.pinState,
       { shardId, timeoutMs },
-      limitOf(timeoutMs, undefined),
+      createCallLimit(timeoutMs, undefined),
     );
     const { done, value } = await replies.next();
     if (done === true) throw new OpError("DL_ERR_UNREACHABLE", `${this.address} has ended the call`);
@@ -509,7 +533,7 @@ export class HostClient {
     request: { readonly shardId: ShardId; readonly index: Index; readonly exportPath: string },
     { timeoutMs }: { readonly timeoutMs: number },
   ): Promise<void> {
-    await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, limitOf(timeoutMs, undefined));
+    await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, createCallLimit(timeoutMs, undefined));
   }
 
   /** Appends a log entry at which every replica hashes its state, and resolves to its index; see NodeHost.markState. */
@@ -518,7 +542,7 @@ export class HostClient {
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.markState,
       { shardId, timeoutMs },
-      limitOf(timeoutMs, options?.signal),
+      createCallLimit(timeoutMs, options?.signal),
     );
     return reply.index ?? 0;
   }
@@ -534,7 +558,7 @@ export class HostClient {
     readonly hash: string;
     readonly error?: string;
   }> {
-    const call = limitOf(this.#timeoutOf(options), options?.signal);
+    const call = createCallLimit(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index }, call);
     const { error } = reply;
     return {
@@ -554,7 +578,7 @@ export class HostClient {
     index: Index,
     options?: ClientCallOptions,
   ): Promise<{ readonly replicaId: ReplicaId; readonly kind: string; readonly problem: string }> {
-    const call = limitOf(this.#timeoutOf(options), options?.signal);
+    const call = createCallLimit(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index, readData: true }, call);
     return { replicaId: reply.replicaId ?? 0, kind: reply.data ?? "", problem: reply.dataProblem ?? "" };
   }
@@ -607,24 +631,24 @@ export class HostClient {
     checkUint("replicaId", replicaId, 1);
     checkUint("configChangeIndex", configChangeIndex);
     const timeoutMs = this.#timeoutOf(options);
-    const reply = await this.#link.call(method, { ...change, timeoutMs }, limitOf(timeoutMs, options?.signal));
+    const reply = await this.#link.call(method, { ...change, timeoutMs }, createCallLimit(timeoutMs, options?.signal));
     return reply.configChangeIndex ?? 0;
   }
 }
 
 function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
   const value = reply?.value ?? 0;
-  const data = ownBytes(reply?.data);
+  const data = copyToNewBuffer(reply?.data);
   const index = reply?.index ?? 0;
   if (!reply?.leaderReplicaId) return { value, data, index };
   return { value, data, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } };
 }
 
 function readAnswerOf({ read: reply }: AnswerSent): Uint8Array | undefined {
-  return reply?.found === true ? ownBytes(reply.data) : undefined;
+  return reply?.found === true ? copyToNewBuffer(reply.data) : undefined;
 }
 
 /** Starting and stopping a replica may take long, so these calls have no time limit by default. */
-function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof limitOf> {
-  return limitOf(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
+function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof createCallLimit> {
+  return createCallLimit(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
 }

@@ -10,20 +10,26 @@ import { LIMITS } from "../../limits.js";
 import { isPackable } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { isSafeUint, type ShardId } from "../../types/ids.js";
-import { type AnswerSent, bytesOf, errorWithOutcome, type Method, NODE_HOST_SERVICE } from "../../wire/index.js";
+import {
+  type AnswerSent,
+  callPayloadBytes,
+  errorWithOutcome,
+  type Method,
+  NODE_HOST_SERVICE,
+} from "../../wire/index.js";
 import { CallStream, OldHostError } from "./call-stream.js";
 import type { Connection } from "./connection.js";
-import { type AttemptState, decideFate } from "./fate.js";
-import { Newest } from "./newest.js";
+import { type AttemptState, decideAttemptAction } from "./fate.js";
+import { LatestValueBuffer } from "./newest.js";
 import {
   type CallLimit,
+  innerRequestOf,
   type ObjectReply,
-  objectCallOf,
-  objectReplyOf,
-  type Question,
+  objectCallToWire,
+  objectReplyFromWire,
   type RepeatableCall,
-  requestOf,
   type Settler,
+  type StreamCallRequest,
   settleWith,
 } from "./open-calls.js";
 import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
@@ -50,7 +56,7 @@ export class HostLink {
   }
 
   /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. Mutates `question`. */
-  async ask(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
+  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallLimit): Promise<AnswerSent> {
     return await this.askFor(shardId, question, limit, unchanged);
   }
 
@@ -58,10 +64,15 @@ export class HostLink {
    * Like `ask`, but passes the answer through `convert` without allocating a second promise. Throws
    * DL_ERR_INVALID_ARGUMENT.
    */
-  askFor<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
+  askFor<T>(
+    shardId: ShardId,
+    question: StreamCallRequest,
+    limit: CallLimit,
+    convert: (answer: AnswerSent) => T,
+  ): Promise<T> {
     // The wire format would silently alter an invalid id, and the call would reach another shard.
     checkUint("shardId", shardId);
-    const bytes = bytesOf(question);
+    const bytes = callPayloadBytes(question);
     const objectCall = question.objectCall ?? question.forward?.objectCall;
     // No host accepts arguments of this size, and a message beyond gRPC's size limit would end the stream with all its
     // other calls.
@@ -94,7 +105,10 @@ export class HostLink {
     const stream = this.#stream;
     checkUint("shardId", shardId);
     if (!isPackable(call))
-      settleWith(settler, this.askFor(shardId, { objectCall: objectCallOf(call, limit) }, limit, objectReplyOf));
+      settleWith(
+        settler,
+        this.askFor(shardId, { objectCall: objectCallToWire(call, limit) }, limit, objectReplyFromWire),
+      );
     else if (stream?.isEnded === false) stream.askPacked(call, limit, settler);
     else {
       this.#openStream(limit).then(
@@ -116,9 +130,9 @@ export class HostLink {
    * Sends a request that is too large for the call stream as a unary gRPC call. `leftMs` is the timeout that the host
    * gets, and `limitMs` is how long the attempt may make no progress.
    */
-  async #askUnary(question: Question, given: CallLimit, leftMs: number, limitMs: number): Promise<AnswerSent> {
+  async #askUnary(question: StreamCallRequest, given: CallLimit, leftMs: number, limitMs: number): Promise<AnswerSent> {
     const limit = { ...given, timeoutMs: Math.min(limitMs, leftMs + GRACE_MS) };
-    requestOf(question).timeoutMs = leftMs;
+    innerRequestOf(question).timeoutMs = leftMs;
     const { propose, proposeBatch, read } = question;
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
     if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
@@ -178,7 +192,7 @@ export class HostLink {
     const check = (): void => {
       const nowMs = env.now();
       const attempt: AttemptState = { isSent, startedMs, limitMs, endMs, holdUntilMs: parent?.holdUntilMs ?? endMs };
-      const fate = decideFate(attempt, liveness.state, liveness.trafficMs, nowMs);
+      const fate = decideAttemptAction(attempt, liveness.state, liveness.trafficMs, nowMs);
       if (fate === "hold") parent?.onHeld();
       if (fate === "move" && isSent) parent?.onAbandoned();
       if (fate === "move" || fate === "fail") giveUp();
@@ -220,7 +234,7 @@ export class HostLink {
     const leave = (): void => stop.abort();
     signal?.addEventListener("abort", leave, { once: true });
     if (signal?.aborted === true) leave();
-    const replies = new Newest<Reply>();
+    const replies = new LatestValueBuffer<Reply>();
     const giveUp = (): void =>
       replies.end(new OpError("DL_ERR_TIMEOUT", `no answer of ${this.address}`, { outcome: "rejected" }));
     const clearLimit = this.#supervise(limit, true, giveUp);
@@ -256,7 +270,7 @@ export class HostLink {
 
   /** Measures the round trip time to the host, in milliseconds. */
   async ping(options?: ClientCallOptions): Promise<number> {
-    const limit = limitOf(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
+    const limit = createCallLimit(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
     await this.connection.ready(limit.timeoutMs);
     const startMs = this.connection.env.now();
     await this.call(NODE_HOST_SERVICE.ping, {}, limit);
@@ -332,22 +346,22 @@ export interface ClientCallOptions {
  * The option under which an attempt passes the repeatable call to which it belongs (`CallLimit.parent`). The key is a
  * symbol, so that applications cannot pass it.
  */
-export const PARENT = Symbol("parent");
+export const PARENT_CALL = Symbol("parent");
 
 export interface AttemptOptions extends ClientCallOptions {
-  readonly [PARENT]?: RepeatableCall | undefined;
+  readonly [PARENT_CALL]?: RepeatableCall | undefined;
 }
 
-/** Like `limitOf`, for a call that may be one attempt of several. */
-export function attemptLimitOf(timeoutMs: number, options: AttemptOptions | undefined): CallLimit {
-  return limitOf(timeoutMs, options?.signal, options?.[PARENT]);
+/** Like `createCallLimit`, for a call that may be one attempt of several. */
+export function createAttemptLimit(timeoutMs: number, options: AttemptOptions | undefined): CallLimit {
+  return createCallLimit(timeoutMs, options?.signal, options?.[PARENT_CALL]);
 }
 
 /**
  * Returns the time limits of a call that the host ends after `timeoutMs`. The client waits `GRACE_MS` longer, so that
  * the host's error can arrive.
  */
-export function limitOf(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallLimit {
+export function createCallLimit(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
   const limitMs = timeoutMs + GRACE_MS;
   return signal === undefined

@@ -12,14 +12,14 @@
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { type HostState, NEVER } from "./fate.js";
-import { CONNECT_MS, POLL_MS, RESPONSE_MS, SILENCE_MS } from "./timing.js";
+import { CONNECT_MS, HEALTHY_RESPONSE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
 
 const TICK_MS = 250;
 /** A host is pinged after this many ticks without a message. */
 const PING_TICKS = 3;
 
 /** Something that depends on the host, such as a stream of calls or a watch. */
-export interface Dependant {
+export interface LivenessListener {
   isWaiting(): boolean;
   onSilent(): void;
 }
@@ -41,7 +41,7 @@ export class Liveness {
   readonly #hadTraffic: () => boolean;
   readonly #onSilent: (() => void) | undefined;
   readonly #acceptsConnection: (() => Promise<boolean>) | undefined;
-  readonly #dependants = new Set<Dependant>();
+  readonly #dependants = new Set<LivenessListener>();
   /** Callers of `check` that wait for its result. */
   readonly #checks = new Set<() => void>();
   #timer: TimerHandle | undefined;
@@ -113,7 +113,7 @@ export class Liveness {
   }
 
   /** Monitors the host on behalf of the dependant. Returns the function that removes the dependant. */
-  add(dependant: Dependant): () => void {
+  add(dependant: LivenessListener): () => void {
     this.#dependants.add(dependant);
     this.#startTicks();
     return () => void this.#dependants.delete(dependant);
@@ -145,7 +145,7 @@ export class Liveness {
   }
 
   #isTickLate(nowMs: number): boolean {
-    return this.#timer !== undefined && nowMs - this.#tickedMs > RESPONSE_MS;
+    return this.#timer !== undefined && nowMs - this.#tickedMs > HEALTHY_RESPONSE_MS;
   }
 
   #tick(): void {

@@ -1,5 +1,5 @@
 /** A buffer for one item: a newer item replaces an unread one. */
-export class Newest<Item> {
+export class LatestValueBuffer<Item> {
   #item: { readonly item: Item } | undefined;
   #end: { readonly error?: unknown } | undefined;
   #wake: () => void = () => {};

@@ -10,10 +10,10 @@ import { LIMITS } from "../../limits.js";
 import { CallPacker, sharesHeader } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
-import { type AnswerSent, bytesOf, type CallSent, weightOf } from "../../wire/index.js";
+import { type AnswerSent, type CallSent, callPayloadBytes, callWindowSlots } from "../../wire/index.js";
 import type { QueuedCall } from "./call-lane.js";
 import { type AttemptState, NEVER } from "./fate.js";
-import { GATHER_MAX_MS } from "./gathering.js";
+import { BATCH_DELAY_MAX_MS } from "./gathering.js";
 
 /** The longest timeout that a repeatable call gives a host. It bounds how long a stuck replica keeps an abandoned attempt. */
 const HOST_TIMEOUT_MAX_MS = 600_000;
@@ -27,7 +27,7 @@ const BLOCK_SHARE = 0.02;
  * The request message of a call, without its id. The call stream subtracts the time that the call has waited in the
  * client from the timeout in the request.
  */
-export type Question = Omit<CallSent, "id">;
+export type StreamCallRequest = Omit<CallSent, "id">;
 
 export interface CallLimit {
   readonly timeoutMs: number;
@@ -229,21 +229,21 @@ export interface SingleTransport<T = unknown> {
   readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<AnswerSent>) | undefined;
 }
 
-export type SingleCall = OpenCall<Question, unknown>;
+export type SingleCall = OpenCall<StreamCallRequest, unknown>;
 export type PackedCall = OpenCall<ObjectCall, ObjectReply>;
 
-export function singleCall(
+export function createSingleCall(
   shardId: ShardId,
-  question: Question,
+  question: StreamCallRequest,
   settler: Settler<unknown>,
   limit: CallLimit,
 ): SingleCall {
   const call = new OpenCall(shardId, question, settler, limit);
-  call.attemptMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
+  call.attemptMs = innerRequestOf(question).timeoutMs ?? limit.timeoutMs;
   call.isForwarded = Boolean(question.forward);
   call.key = question.objectCall?.key ?? undefined;
-  call.bytes = bytesOf(question);
-  call.weight = weightOf(question);
+  call.bytes = callPayloadBytes(question);
+  call.weight = callWindowSlots(question);
   return call;
 }
 
@@ -251,14 +251,14 @@ export function isPacked(call: SingleCall | PackedCall): call is PackedCall {
   return "key" in call.content;
 }
 
-export function requestOf(question: Question): { timeoutMs?: number | null } {
+export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: number | null } {
   if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
   return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
 }
 
 export function singleToWire(call: SingleCall, id: number, nowMs: number): CallSent {
   call.sentMs = nowMs;
-  requestOf(call.content).timeoutMs = call.leftMs(nowMs);
+  innerRequestOf(call.content).timeoutMs = call.leftMs(nowMs);
   // No copy: in Node 20 each `{ ...question, id }` has a hidden class of its own, which slows down all its readers.
   const sent: CallSent = call.content;
   sent.id = id;
@@ -302,7 +302,7 @@ export class CallBlock {
     const { hostEndMs } = call;
     const earliestMs = Math.min(this.#earliestMs, hostEndMs);
     const latestMs = Math.max(this.#latestMs, hostEndMs);
-    const toleranceMs = Math.max(GATHER_MAX_MS, BLOCK_SHARE * (earliestMs - call.startedMs));
+    const toleranceMs = Math.max(BATCH_DELAY_MAX_MS, BLOCK_SHARE * (earliestMs - call.startedMs));
     if (latestMs - earliestMs > toleranceMs || !sharesHeader(call.content, first.content)) return false;
     this.#earliestMs = earliestMs;
     this.#latestMs = latestMs;
@@ -344,7 +344,7 @@ export class CallBlock {
 }
 
 /** Builds the request for an object call that is sent individually, and not in a block. */
-export function objectCallOf(call: ObjectCall, limit: CallLimit): NonNullable<Question["objectCall"]> {
+export function objectCallToWire(call: ObjectCall, limit: CallLimit): NonNullable<StreamCallRequest["objectCall"]> {
   const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = call;
   const isFromServer = call.isFromServer ?? null;
   const timeoutMs = limit.hostMs ?? limit.timeoutMs;
@@ -353,11 +353,11 @@ export function objectCallOf(call: ObjectCall, limit: CallLimit): NonNullable<Qu
 
 type LeaderOnWire = { readonly leaderReplicaId?: number | null; readonly leaderTerm?: number | null };
 
-export function leaderOf({ leaderReplicaId, leaderTerm }: LeaderOnWire): KnownLeader | undefined {
+export function knownLeaderFromWire({ leaderReplicaId, leaderTerm }: LeaderOnWire): KnownLeader | undefined {
   return leaderReplicaId ? { replicaId: leaderReplicaId, term: leaderTerm ?? 0 } : undefined;
 }
 
-export function replyOf(
+export function createObjectReply(
   value: Uint8Array,
   refusal: string,
   index: number,
@@ -368,8 +368,13 @@ export function replyOf(
 }
 
 /** Decodes the reply to an object call that was answered individually, and not in a block. */
-export function objectReplyOf({ objectCall: reply }: AnswerSent): ObjectReply {
-  return replyOf(ownBytes(reply?.value), reply?.refusal ?? "", reply?.index ?? 0, leaderOf(reply ?? {}));
+export function objectReplyFromWire({ objectCall: reply }: AnswerSent): ObjectReply {
+  return createObjectReply(
+    copyToNewBuffer(reply?.value),
+    reply?.refusal ?? "",
+    reply?.index ?? 0,
+    knownLeaderFromWire(reply ?? {}),
+  );
 }
 
 const NOTHING = Buffer.alloc(0);
@@ -378,7 +383,7 @@ const NOTHING = Buffer.alloc(0);
  * Returns a copy of `bytes`. The original may be a view into a message with many answers, and would keep that whole
  * message in memory.
  */
-export function ownBytes(bytes: Uint8Array | null | undefined): Buffer {
+export function copyToNewBuffer(bytes: Uint8Array | null | undefined): Buffer {
   if (!bytes?.length) return NOTHING;
   const copy = Buffer.allocUnsafe(bytes.length);
   copy.set(bytes);

@@ -33,6 +33,6 @@ export function canRetryOnAnotherHost(error: OpError): boolean {
 }
 
 /** True if the error comes from a working replica, not from a host that is unreachable or has no replica. */
-export function isOfShard({ code, retryable }: OpError): boolean {
+export function isErrorFromReplica({ code, retryable }: OpError): boolean {
   return retryable && code !== "DL_ERR_UNREACHABLE";
 }

@@ -11,7 +11,7 @@ export const POLL_MS = 50;
  */
 export const GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
-export const RESPONSE_MS = 1_000;
+export const HEALTHY_RESPONSE_MS = 1_000;
 /**
  * A host counts as silent if it sends nothing for this long while an answer is expected. This is also how long an
  * attempt of a repeatable call may make no progress.

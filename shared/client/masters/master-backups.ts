@@ -5,8 +5,8 @@ import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { auditAndDryRunOf, type MasterLink } from "./master-link.js";
-import { NAMES } from "./master-options.js";
+import { auditAndDryRunFields, type MasterLink } from "./master-link.js";
+import { MASTER_OPTION_NAMES } from "./master-options.js";
 import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
 
 /** A backup that the leading master has begun. The fields of `Backup` are empty while it runs. */
@@ -38,7 +38,7 @@ export interface ListedBackup {
 }
 
 /** A keyspace to restore; see RestoreCopyRequest in proto/backups.proto. @internal */
-export interface CopyOrder {
+export interface KeyspaceRestoreRequest {
   readonly name: string;
   readonly source: string;
   readonly app: string;
@@ -54,7 +54,7 @@ export interface CopyOrder {
 }
 
 /** @internal */
-export interface CopyShard {
+export interface RestoringShard {
   readonly shardId: ShardId;
   readonly replicaId: number;
   readonly hostId: string;
@@ -89,7 +89,7 @@ export class BackupCalls {
 
   /** Begins a backup, which continues without the caller. With `to: ""` it goes to the masters' `backupDir`. */
   async begin(options: BackupOptions): Promise<BackupProgress> {
-    const ask = this.#link.change(options, NAMES.backup);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.backup);
     const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
     return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
   }
@@ -107,7 +107,7 @@ export class BackupCalls {
     id: string,
     options?: ClientCallOptions & { readonly onProgress?: (progress: BackupProgress) => unknown },
   ): Promise<BackupProgress> {
-    this.#link.check.names(options, { ...NAMES.call, onProgress: true });
+    this.#link.check.names(options, { ...MASTER_OPTION_NAMES.call, onProgress: true });
     const { timeoutMs = Number.POSITIVE_INFINITY, signal, onProgress } = options ?? {};
     const limit = signal && { signal };
     return await this.#link.until<BackupProgress>({ timeoutMs, ...limit, failFast: true }, async () => {
@@ -157,8 +157,8 @@ export class BackupCalls {
   }
 
   async #resume(name: string, promoteAs: string, options: OrderOptions | undefined): Promise<readonly string[]> {
-    const ask = this.#link.change(options, NAMES.order);
-    return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...auditAndDryRunOf(options) })).plan;
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.order);
+    return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...auditAndDryRunFields(options) })).plan;
   }
 
   /** Makes a backup, and yields it piece by piece. @internal */
@@ -180,9 +180,9 @@ export class BackupCalls {
    * @internal
    */
   async restoreCopy(
-    order: CopyOrder,
+    order: KeyspaceRestoreRequest,
     options: OrderOptions & { readonly finish?: boolean },
-  ): Promise<{ readonly shards: readonly CopyShard[]; readonly finished: boolean }> {
+  ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
     const { firstSlots = [] } = order;
     // Masters before 0.4 would ignore the slots and make equal ranges, but they reject a request for 0 shards.
     const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : order.shards };
@@ -191,7 +191,7 @@ export class BackupCalls {
       ...ranges,
       placement: [...order.placement],
       finish: options.finish === true,
-      ...auditAndDryRunOf(options),
+      ...auditAndDryRunFields(options),
     };
     const { shards, finished } = await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request);
     const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
@@ -207,7 +207,7 @@ export class BackupCalls {
     const lists = { uploads: [...uploads], consistent: [...consistent], shardIds: [...shardIds] };
     const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, {
       ...lists,
-      ...auditAndDryRunOf(options),
+      ...auditAndDryRunFields(options),
     });
     return {
       shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),

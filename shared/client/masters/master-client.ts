@@ -8,12 +8,12 @@ import { OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { isApiAddress, splitList } from "../../input/host-port.js";
 import { pick } from "../../pick.js";
-import { counted } from "../../text/count.js";
+import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import {
-  type Ask,
+  type CallMasters,
   type ChangedShard,
   changeShards,
   eventFromWire,
@@ -33,16 +33,22 @@ import {
 import { BackupCalls } from "./master-backups.js";
 import { DetailedMasterCalls } from "./master-detailed.js";
 import {
-  auditAndDryRunOf,
-  auditOf,
+  auditAndDryRunFields,
+  auditRequestFields,
   idOfShard,
   idsOfShards,
+  ignoreMastersUnavailable,
   MasterLink,
   POLL_MS,
-  pollOf,
-  unlessSilent,
+  pollCallOptions,
 } from "./master-link.js";
-import { checkChangeOptions, checkCount, checkQuery, checkSelection, NAMES } from "./master-options.js";
+import {
+  checkChangeOptions,
+  checkCount,
+  checkQueryOptions,
+  checkSelection,
+  MASTER_OPTION_NAMES,
+} from "./master-options.js";
 import type {
   AuditOptions,
   Backup,
@@ -141,7 +147,7 @@ export class MasterClient {
   async plan(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
   ): Promise<MastersPlan> {
-    const ask = this.#link.ask(options, NAMES.plan);
+    const ask = this.#link.ask(options, MASTER_OPTION_NAMES.plan);
     const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
     const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
     return {
@@ -160,7 +166,7 @@ export class MasterClient {
 
   /** Creates `count` equal shards. If there are several, their names get the suffixes -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
-    checkChangeOptions(this.#link.check, options, NAMES.createShard);
+    checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.createShard);
     return (await this.detailed.createShards(count, options)).shardIds;
   }
 
@@ -169,9 +175,9 @@ export class MasterClient {
     shardId: ShardId,
     options?: OrderOptions & { readonly name?: string },
   ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
-    const ask = this.#link.change(options, NAMES.adoptShard);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.adoptShard);
     checkCount("shardId", shardId, 0);
-    const request = { shardId, name: options?.name ?? "", ...auditAndDryRunOf(options) };
+    const request = { shardId, name: options?.name ?? "", ...auditAndDryRunFields(options) };
     return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
   }
 
@@ -185,9 +191,12 @@ export class MasterClient {
    * defaults keep their values.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
-    checkChangeOptions(this.#link.check, defaults, NAMES.members);
-    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...auditAndDryRunOf(options) };
-    const reply = await this.#link.change(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
+    checkChangeOptions(this.#link.check, defaults, MASTER_OPTION_NAMES.members);
+    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...auditAndDryRunFields(options) };
+    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.setting)(
+      MASTER_SERVICE.setShardDefaults,
+      request,
+    );
     return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
@@ -222,7 +231,7 @@ export class MasterClient {
     const signal = options?.signal;
     let known: ReadonlyMap<ShardId, string> | undefined;
     while (signal?.aborted !== true) {
-      const shards = await unlessSilent(() => this.shards(options));
+      const shards = await ignoreMastersUnavailable(() => this.shards(options));
       if (shards !== undefined) {
         const current = new Map(shards.map((shard) => [shard.shardId, shownOf(shard)]));
         const changed = shards.filter(({ shardId }) => known?.get(shardId) !== current.get(shardId));
@@ -253,7 +262,7 @@ export class MasterClient {
    * then carry out step by step.
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
-    const ask = this.#link.change(options, NAMES.changeShard);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeShard);
     const request = { ...changeOf(options), shardId: await idOfShard(ask, shard), revision: options.revision ?? 0 };
     return (await ask(MASTER_SERVICE.updateShard, request)).plan;
   }
@@ -266,7 +275,11 @@ export class MasterClient {
     checkSelection(this.#link.check, selection);
     if ("revision" in options && options.revision !== undefined)
       throw invalid("revision belongs to a single shard: leave it out, or use changeShard");
-    const changed = await changeShards(this.#link.change(options, NAMES.changeShard), selection, changeOf(options));
+    const changed = await changeShards(
+      this.#link.change(options, MASTER_OPTION_NAMES.changeShard),
+      selection,
+      changeOf(options),
+    );
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
 
@@ -290,15 +303,18 @@ export class MasterClient {
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
   async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
     if (!(options.forMs > 0)) throw invalid(`forMs is ${options.forMs}, expected a number above 0`);
-    return await this.#hold(this.#link.change(options, NAMES.holdShard), shard, {
+    return await this.#hold(this.#link.change(options, MASTER_OPTION_NAMES.holdShard), shard, {
       durationMs: options.forMs,
-      ...auditOf(options),
+      ...auditRequestFields(options),
     });
   }
 
   /** Ends the hold of a shard. */
   async releaseShard(shard: ShardRef, options?: AuditOptions): Promise<ShardHold> {
-    return await this.#hold(this.#link.change(options, NAMES.audit), shard, { durationMs: 0, ...auditOf(options) });
+    return await this.#hold(this.#link.change(options, MASTER_OPTION_NAMES.audit), shard, {
+      durationMs: 0,
+      ...auditRequestFields(options),
+    });
   }
 
   /**
@@ -307,10 +323,10 @@ export class MasterClient {
    * progress. The masters continue in both cases.
    */
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
-    checkChangeOptions(this.#link.check, options, NAMES.scrub);
-    const ask = this.#link.ask(pollOf(options));
+    checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.scrub);
+    const ask = this.#link.ask(pollCallOptions(options));
     const shardIds = await idsOfShards(ask, options?.shards, "compare all");
-    const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditOf(options) });
+    const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditRequestFields(options) });
     return await this.#link.until(options, async () => {
       const now = await ask(MASTER_SERVICE.scrub, { progressOnly: true });
       const { total, checked, equal } = now;
@@ -320,7 +336,7 @@ export class MasterClient {
       if (now.running && isOurs) {
         await options?.onProgress?.({ checked, total });
         return {
-          waits: `${checked} of ${counted(total, "shard has", "shards have")} been compared`,
+          waits: `${checked} of ${pluralize(total, "shard has", "shards have")} been compared`,
           progress: checked + now.steps,
         };
       }
@@ -331,8 +347,8 @@ export class MasterClient {
 
   /** Lets the replicas of a shard that `scrub` has quarantined run again. Resolves to their ids. */
   async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
-    const ask = this.#link.change(options, NAMES.audit);
-    const request = { shardId: await idOfShard(ask, shard), ...auditOf(options) };
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.audit);
+    const request = { shardId: await idOfShard(ask, shard), ...auditRequestFields(options) };
     return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
   }
 
@@ -341,7 +357,7 @@ export class MasterClient {
    * with `dryRun` first, read the plan, and then pass its `planHash`. `waitForOperation` waits for each shard.
    */
   async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
-    const ask = this.#link.change(options, NAMES.recover);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.recover);
     const ids = await idsOfShards(
       ask,
       options.shards?.map(({ shard }) => shard),
@@ -353,7 +369,7 @@ export class MasterClient {
       shards,
       giveUp: options.giveUp?.length ? await hostIdsOf(ask, options.giveUp) : [],
       planHash: options.planHash ?? "",
-      ...auditAndDryRunOf(options),
+      ...auditAndDryRunFields(options),
     });
     return {
       ...pick(reply, "planHash", "plan", "lostHosts"),
@@ -369,7 +385,7 @@ export class MasterClient {
   /** Backs up the masters' state and all shards, and verifies the backup. Waits until it ends, or for `timeoutMs`. */
   async backup(options: BackupOptions): Promise<Backup> {
     const begun = await this.backups.begin(options);
-    const ended = begun.running ? await this.backups.wait(begun.id, pollOf(options)) : begun;
+    const ended = begun.running ? await this.backups.wait(begun.id, pollCallOptions(options)) : begun;
     return pick(ended, "directory", "entries", "failed", "pruned", "warnings");
   }
 
@@ -391,7 +407,7 @@ export class MasterClient {
    * nothing. A call with the same name and other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
-    checkChangeOptions(this.#link.check, options, NAMES.createKeyspace);
+    checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.createKeyspace);
     return (await this.detailed.createKeyspace(name, options)).keyspace;
   }
 
@@ -426,7 +442,7 @@ export class MasterClient {
    * what will happen. Rejects with DL_ERR_VERSION below feature level 3, and with `shards` below level 4.
    */
   async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
-    const ask = this.#link.change(options, NAMES.changeKeyspace);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeKeyspace);
     const { name: _ofShard, ...change }: ChangeShardOptions = options;
     const { shards, allowPause } = options;
     if (shards !== "auto") checkCount("shards", shards, 1);
@@ -442,9 +458,9 @@ export class MasterClient {
    * if the pause would be long, and with DL_ERR_REJECTED or DL_ERR_OPERATION_OPEN if the shard cannot be split now.
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
-    const ask = this.#link.change(options, NAMES.splitShard);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.splitShard);
     const shardId = await idOfShard(ask, shard);
-    const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunOf(options) };
+    const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunFields(options) };
     return {
       shardId,
       ...pick(await ask(MASTER_SERVICE.splitShard, request), "operationId", "expectedPauseMs", "plan"),
@@ -457,9 +473,9 @@ export class MasterClient {
    * after the timeout.
    */
   async waitForSplits(name: string, options?: WaitOptions<ManagedKeyspace>): Promise<ManagedKeyspace> {
-    checkQuery(this.#link.check, options, NAMES.wait);
+    checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
     return await this.#link.until(options, async () => {
-      const found = await this.keyspace(name, pollOf(options));
+      const found = await this.keyspace(name, pollCallOptions(options));
       await options?.onProgress?.(found);
       return found.growth === undefined ? { done: found } : { waits: found.growth };
     });
@@ -496,10 +512,10 @@ export class MasterClient {
 
   /** Resolves when these hosts have no members of any shard. Rejects with DL_ERR_ABORTED if the drain is canceled. */
   async waitForDrain(hosts: readonly string[], options?: WaitOptions<DrainProgress>): Promise<void> {
-    checkQuery(this.#link.check, options, NAMES.wait);
-    const hostIds = await this.hostIds(hosts, pollOf(options));
+    checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
+    const hostIds = await this.hostIds(hosts, pollCallOptions(options));
     await this.#link.until(options, async () => {
-      const ours = (await this.hosts(pollOf(options))).filter(({ hostId }) => hostIds.includes(hostId));
+      const ours = (await this.hosts(pollCallOptions(options))).filter(({ hostId }) => hostIds.includes(hostId));
       if (ours.some(({ wanted }) => wanted !== "draining" && wanted !== "removed")) {
         throw new OpError("DL_ERR_ABORTED", "the drain was canceled: a host is no longer draining");
       }
@@ -508,7 +524,7 @@ export class MasterClient {
       await options?.onProgress?.({ left, from, remainingMs: Math.max(0, ...ours.map((h) => h.drainRemainingMs)) });
       return left === 0
         ? { done: undefined }
-        : { waits: `${counted(left, "replica is", "replicas are")} still on these hosts` };
+        : { waits: `${pluralize(left, "replica is", "replicas are")} still on these hosts` };
     });
   }
 
@@ -534,8 +550,12 @@ export class MasterClient {
 
   /** In a large outage, declares silent hosts lost, so that their shards are repaired. `undo` withdraws that. */
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
-    const ask = this.#link.change(options, NAMES.acknowledge);
-    const request = { hostIds: await hostIdsOf(ask, hosts), undo: options?.undo === true, ...auditOf(options) };
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.acknowledge);
+    const request = {
+      hostIds: await hostIdsOf(ask, hosts),
+      undo: options?.undo === true,
+      ...auditRequestFields(options),
+    };
     await ask(MASTER_SERVICE.acknowledgeLoss, request);
   }
 
@@ -557,20 +577,29 @@ export class MasterClient {
     const request = {
       deploymentId: options.deploymentId ?? 0,
       lineage: options.lineage ?? 0,
-      ...auditAndDryRunOf(options),
+      ...auditAndDryRunFields(options),
     };
-    const reply = await this.#link.change(options, NAMES.confirm)(MASTER_SERVICE.confirmRecovery, request);
+    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.confirm)(
+      MASTER_SERVICE.confirmRecovery,
+      request,
+    );
     return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
   }
 
   /** Stops the masters from starting or continuing operations. They still restart replicas in place. */
   async pauseScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.change(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: true, ...auditOf(options) });
+    await this.#link.change(options, MASTER_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
+      paused: true,
+      ...auditRequestFields(options),
+    });
   }
 
   /** Ends the pause of the scheduler. */
   async resumeScheduler(options?: AuditOptions): Promise<void> {
-    await this.#link.change(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: false, ...auditOf(options) });
+    await this.#link.change(options, MASTER_OPTION_NAMES.audit)(MASTER_SERVICE.setScheduler, {
+      paused: false,
+      ...auditRequestFields(options),
+    });
   }
 
   /** Returns the limits on how many repairs, moves and requests the masters run concurrently. */
@@ -584,9 +613,9 @@ export class MasterClient {
    * limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
-    const ask = this.#link.change(options, NAMES.setting);
-    checkChangeOptions(this.#link.check, limits, NAMES.limits);
-    let request = { limits, reset: options?.reset === true, ...auditAndDryRunOf(options) };
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.setting);
+    checkChangeOptions(this.#link.check, limits, MASTER_OPTION_NAMES.limits);
+    let request = { limits, reset: options?.reset === true, ...auditAndDryRunFields(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
       // In the protocol, 0 means "unchanged". So the only way to remove the rate limit is to reset all limits, and to
       // send the current values of the other limits in the same request.
@@ -600,7 +629,7 @@ export class MasterClient {
   async operations(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
   ): Promise<readonly MasterOperation[]> {
-    const ask = this.#link.ask(options, NAMES.operations);
+    const ask = this.#link.ask(options, MASTER_OPTION_NAMES.operations);
     const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
     const request = { includeFinished: options?.finished === true, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
@@ -608,9 +637,9 @@ export class MasterClient {
 
   /** Resolves when the operation has ended; its `state` has the result. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
   async waitForOperation(operationId: number, options?: WaitOptions<MasterOperation>): Promise<MasterOperation> {
-    checkQuery(this.#link.check, options, NAMES.wait);
+    checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
     return await this.#link.until(options, async () => {
-      const all = await this.operations({ ...pollOf(options), finished: true });
+      const all = await this.operations({ ...pollCallOptions(options), finished: true });
       const found = all.find((operation) => operation.operationId === operationId);
       if (found === undefined) throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `operation ${operationId}`);
       await options?.onProgress?.(found);
@@ -626,16 +655,18 @@ export class MasterClient {
     operationId: number,
     options?: AuditOptions & { readonly holdMs?: number },
   ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
-    const ask = this.#link.change(options, NAMES.cancel);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.cancel);
     checkCount("operationId", operationId, 0);
-    const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditOf(options) };
+    const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditRequestFields(options) };
     return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
   }
 
   /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
   async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
     const request = { after: options?.after ?? 0, limit: 0 };
-    return (await this.#link.ask(options, NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(eventFromWire);
+    return (await this.#link.ask(options, MASTER_OPTION_NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(
+      eventFromWire,
+    );
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */
@@ -643,15 +674,15 @@ export class MasterClient {
     this.#link.calls.close();
   }
 
-  async #hold(ask: Ask, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
+  async #hold(ask: CallMasters, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
     const shardId = await idOfShard(ask, shard);
     const { holdUntilMs } = await ask(MASTER_SERVICE.holdShard, { shardId, ...hold });
     return { shardId, holdUntilMs };
   }
 
   async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
-    const request = { action, raftAddress, ...auditAndDryRunOf(options) };
-    const reply = await this.#link.change(options, NAMES.order)(MASTER_SERVICE.changeMasters, request);
+    const request = { action, raftAddress, ...auditAndDryRunFields(options) };
+    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.order)(MASTER_SERVICE.changeMasters, request);
     return pick(reply, "replicaId", "changed", "plan");
   }
 
@@ -660,9 +691,12 @@ export class MasterClient {
     change: { readonly wanted: string; readonly durationMs?: number },
     options: HostOrderOptions | undefined,
   ): Promise<readonly string[]> {
-    const ask = this.#link.change(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
+    const ask = this.#link.change(
+      options,
+      change.durationMs === undefined ? MASTER_OPTION_NAMES.hosts : MASTER_OPTION_NAMES.maintenance,
+    );
     const hostIds = await hostIdsOf(ask, hosts);
-    const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunOf(options) };
+    const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunFields(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
   }
 }
@@ -683,7 +717,7 @@ function changeOf(options: ChangeShardOptions) {
   const placement = place === undefined ? undefined : [...place];
   const given = Object.entries({ name, voters, nonVotings, witnesses, placement }).filter(([, v]) => v !== undefined);
   const fields = given.map(([field]) => field);
-  return { ...Object.fromEntries(given), fields, force: options.force === true, ...auditAndDryRunOf(options) };
+  return { ...Object.fromEntries(given), fields, force: options.force === true, ...auditAndDryRunFields(options) };
 }
 
 /** Key by which `watchShards` detects changes. It omits the applied index, which changes all the time. */

@@ -6,7 +6,7 @@
 import { invalid } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
-import { appWith } from "../../types/storage.js";
+import { appNameForStorage } from "../../types/storage.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import {
@@ -19,8 +19,8 @@ import {
   membersToWire,
   shardFromWire,
 } from "./index.js";
-import { auditAndDryRunOf, idOfShard, idsOfShards, type MasterLink, pollOf } from "./master-link.js";
-import { checkCount, NAMES } from "./master-options.js";
+import { auditAndDryRunFields, idOfShard, idsOfShards, type MasterLink, pollCallOptions } from "./master-link.js";
+import { checkCount, MASTER_OPTION_NAMES } from "./master-options.js";
 import type {
   BackupStatus,
   CertificateEnd,
@@ -91,7 +91,7 @@ export class DetailedMasterCalls {
   async shards(
     options?: ClientCallOptions & { readonly unhealthy?: boolean; readonly host?: string },
   ): Promise<Readonly<{ shards: readonly ManagedShard[]; revision: number }>> {
-    const ask = this.#link.ask(options, NAMES.shards);
+    const ask = this.#link.ask(options, MASTER_OPTION_NAMES.shards);
     const [hostId = ""] = options?.host === undefined ? [] : await hostIdsOf(ask, [options.host]);
     const shards: ManagedShard[] = [];
     for (let afterShardId = 0; ; ) {
@@ -114,16 +114,16 @@ export class DetailedMasterCalls {
     const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1)
       throw invalid(`count is ${count}, expected an integer of at least 1`);
-    const ask = this.#link.change(options, { ...NAMES.createShard, dryRun: true });
+    const ask = this.#link.change(options, { ...MASTER_OPTION_NAMES.createShard, dryRun: true });
     const request = { key, app, name, count, ...membersToWire(options), dryRun: options.dryRun === true };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
   }
 
   /** Deletes a shard. `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
-    const ask = this.#link.change(options, NAMES.order);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.order);
     const shardId = await idOfShard(ask, shard);
-    const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...auditAndDryRunOf(options) });
+    const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...auditAndDryRunFields(options) });
     return { shardId, deleted, plan };
   }
 
@@ -132,10 +132,10 @@ export class DetailedMasterCalls {
     shard: ShardRef,
     options: MoveReplicaOptions,
   ): Promise<ReplicaMove & Readonly<{ shardId: ShardId; replicaId: number }>> {
-    const ask = this.#link.change(options, NAMES.moveReplica);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.moveReplica);
     const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
     const shardId = await idOfShard(ask, shard);
-    const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunOf(options) };
+    const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunFields(options) };
     return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
   }
 
@@ -145,14 +145,14 @@ export class DetailedMasterCalls {
     host: string,
     options?: OrderOptions & WaitOptions<Readonly<{ shardId: ShardId; replicaId: number }>>,
   ): Promise<Planned<{ shardId: ShardId; replicaId: number; hostId: string; leads: boolean }>> {
-    this.#link.change(options, { ...NAMES.order, ...NAMES.wait });
-    const ask = this.#link.ask(pollOf(options));
+    this.#link.change(options, { ...MASTER_OPTION_NAMES.order, ...MASTER_OPTION_NAMES.wait });
+    const ask = this.#link.ask(pollCallOptions(options));
     const [hostId = ""] = await hostIdsOf(ask, [host]);
     const shardId = await idOfShard(ask, shard);
     const { replicaId, leads, plan } = await ask(MASTER_SERVICE.moveLeader, {
       shardId,
       hostId,
-      ...auditAndDryRunOf(options),
+      ...auditAndDryRunFields(options),
     });
     const result = { shardId, replicaId, hostId, leads, plan };
     if (leads || options?.dryRun === true) return result;
@@ -171,12 +171,12 @@ export class DetailedMasterCalls {
   async restoreShards(
     options: RestoreShardsOptions,
   ): Promise<RescuePlan<Readonly<{ index: number; exportedAtMs: number }>>> {
-    const ask = this.#link.change(options, NAMES.restore);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.restore);
     const shardIds = await idsOfShards(ask, options.shards, "restore all that are lost");
     const reply = await ask(MASTER_SERVICE.restoreShards, {
       directory: options.from,
       shardIds,
-      ...auditAndDryRunOf(options),
+      ...auditAndDryRunFields(options),
     });
     return {
       shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
@@ -190,10 +190,10 @@ export class DetailedMasterCalls {
     name: string,
     options: CreateKeyspaceOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
-    const ask = this.#link.change(options, { ...NAMES.createKeyspace, dryRun: true });
+    const ask = this.#link.change(options, { ...MASTER_OPTION_NAMES.createKeyspace, dryRun: true });
     const { shards = 0, existingShards = [] } = options;
     if (shards !== "auto") checkCount("shards", options.shards, 1);
-    const app = appWith(options.app, options.storage);
+    const app = appNameForStorage(options.app, options.storage);
     const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
     const members = membersToWire(options);
     const count = shards === "auto" ? { defaulted: [...members.defaulted, "shards"] } : { shards };
@@ -207,8 +207,8 @@ export class DetailedMasterCalls {
     name: string,
     options?: OrderOptions & { readonly deleteShards?: boolean },
   ): Promise<Planned<{ deleted: boolean }>> {
-    const ask = this.#link.change(options, NAMES.deleteKeyspace);
-    const request = { name, deleteShards: options?.deleteShards === true, ...auditAndDryRunOf(options) };
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.deleteKeyspace);
+    const request = { name, deleteShards: options?.deleteShards === true, ...auditAndDryRunFields(options) };
     return pick(await ask(MASTER_SERVICE.deleteKeyspace, request), "deleted", "plan");
   }
 }

@@ -5,8 +5,8 @@ import { OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { type Ask, callerName, type MasterCalls, shardIdOf } from "./index.js";
-import { checkChangeOptions, checkQuery, NAMES } from "./master-options.js";
+import { type CallMasters, callerName, type MasterCalls, shardIdOf } from "./index.js";
+import { checkChangeOptions, checkQueryOptions, MASTER_OPTION_NAMES } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -29,13 +29,16 @@ export class MasterLink {
    * Like `ask`, for a request that changes something. It checks the options more strictly, and throws
    * DL_ERR_INVALID_ARGUMENT if the request would not do what they say.
    */
-  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
+  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): CallMasters {
     checkChangeOptions(this.check, options, names);
     return this.ask(options, names);
   }
 
-  ask(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>> = NAMES.call): Ask {
-    checkQuery(this.check, options, names);
+  ask(
+    options: ClientCallOptions | undefined,
+    names: Readonly<Record<string, true>> = MASTER_OPTION_NAMES.call,
+  ): CallMasters {
+    checkQueryOptions(this.check, options, names);
     const { timeoutMs = this.timeoutMs, signal } = options ?? {};
     return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
   }
@@ -53,7 +56,7 @@ export class MasterLink {
     let progress = 0;
     let waits = "no master answered";
     for (;;) {
-      const found = await (failFast === true ? poll() : unlessSilent(poll));
+      const found = await (failFast === true ? poll() : ignoreMastersUnavailable(poll));
       if (found !== undefined) {
         if ("done" in found) return found.done;
         waits = found.waits;
@@ -68,7 +71,7 @@ export class MasterLink {
 }
 
 /** Derives the options of a single poll request from the options of a call that waits by polling. */
-export function pollOf(options: WaitOptions<never> | undefined): ClientCallOptions {
+export function pollCallOptions(options: WaitOptions<never> | undefined): ClientCallOptions {
   const { timeoutMs, signal, failFast } = options ?? {};
   return { ...(timeoutMs === undefined || failFast === true ? {} : { timeoutMs }), ...(signal && { signal }) };
 }
@@ -77,7 +80,7 @@ export function pollOf(options: WaitOptions<never> | undefined): ClientCallOptio
 const SILENT: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
 
 /** Returns the result of `poll`, or undefined if it fails because no master is available. */
-export async function unlessSilent<T>(poll: () => Promise<T>): Promise<T | undefined> {
+export async function ignoreMastersUnavailable<T>(poll: () => Promise<T>): Promise<T | undefined> {
   try {
     return await poll();
   } catch (error) {
@@ -86,22 +89,26 @@ export async function unlessSilent<T>(poll: () => Promise<T>): Promise<T | undef
   }
 }
 
-export async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
+export async function idOfShard(ask: CallMasters, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await shardIdOf(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
   throw invalid(`shard is ${shard}, expected an id or a name`);
 }
 
 /** Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". */
-export async function idsOfShards(ask: Ask, shards: readonly ShardRef[] | undefined, all: string): Promise<ShardId[]> {
+export async function idsOfShards(
+  ask: CallMasters,
+  shards: readonly ShardRef[] | undefined,
+  all: string,
+): Promise<ShardId[]> {
   if (shards?.length === 0) throw invalid(`shards is empty: name at least one shard, or leave it out to ${all}`);
   return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));
 }
 
-export function auditOf(options: AuditOptions | undefined) {
+export function auditRequestFields(options: AuditOptions | undefined) {
   return { reason: options?.reason ?? "", by: options?.by ?? callerName() };
 }
 
-export function auditAndDryRunOf(options: OrderOptions | undefined) {
-  return { ...auditOf(options), dryRun: options?.dryRun === true };
+export function auditAndDryRunFields(options: OrderOptions | undefined) {
+  return { ...auditRequestFields(options), dryRun: options?.dryRun === true };
 }

@@ -4,22 +4,22 @@
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
 import { invalid } from "../../input/arguments.js";
-import { type Names, unknownFields } from "../../input/option-names.js";
+import { type OptionNames, unknownFields } from "../../input/option-names.js";
 import { isSafeUint } from "../../types/ids.js";
 import type { ShardSelection } from "./index.js";
 import type * as Client from "./master-types.js";
 
 type AnyNames = Readonly<Record<string, true>>;
 
-const MEMBERS: Names<Client.ShardDefaults> = { voters: true, nonVoters: true, witnesses: true, place: true };
-const AUDIT: Names<Client.AuditOptions> = { ...CALL_OPTIONS, reason: true, by: true };
-const ORDER: Names<Client.OrderOptions> = { ...AUDIT, dryRun: true };
-const WAIT: Names<Client.WaitOptions<never>> = { ...CALL_OPTIONS, onProgress: true, failFast: true };
-const FORCED: Names<Client.HostOrderOptions> = { ...ORDER, force: true };
+const MEMBERS: OptionNames<Client.ShardDefaults> = { voters: true, nonVoters: true, witnesses: true, place: true };
+const AUDIT: OptionNames<Client.AuditOptions> = { ...CALL_OPTIONS, reason: true, by: true };
+const ORDER: OptionNames<Client.OrderOptions> = { ...AUDIT, dryRun: true };
+const WAIT: OptionNames<Client.WaitOptions<never>> = { ...CALL_OPTIONS, onProgress: true, failFast: true };
+const FORCED: OptionNames<Client.HostOrderOptions> = { ...ORDER, force: true };
 const CREATE = { ...CALL_OPTIONS, ...MEMBERS, app: true } as const;
-const SELECTION: Names<ShardSelection> = { named: true, app: true, place: true };
+const SELECTION: OptionNames<ShardSelection> = { named: true, app: true, place: true };
 
-export const NAMES = {
+export const MASTER_OPTION_NAMES = {
   call: CALL_OPTIONS,
   wait: WAIT,
   audit: AUDIT,
@@ -27,21 +27,21 @@ export const NAMES = {
   members: MEMBERS,
   hosts: FORCED,
   maintenance: { ...FORCED, forMs: true },
-  setting: { ...ORDER, reset: true } satisfies Names<Client.SettingOptions>,
-  createShard: { ...CREATE, name: true, key: true } satisfies Names<Client.CreateShardOptions>,
+  setting: { ...ORDER, reset: true } satisfies OptionNames<Client.SettingOptions>,
+  createShard: { ...CREATE, name: true, key: true } satisfies OptionNames<Client.CreateShardOptions>,
   createKeyspace: {
     ...CREATE,
     storage: true,
     shards: true,
     existingShards: true,
-  } satisfies Names<Client.CreateKeyspaceOptions>,
-  changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies Names<Client.ChangeShardOptions>,
-  moveReplica: { ...FORCED, from: true, to: true } satisfies Names<Client.MoveReplicaOptions>,
-  restore: { ...ORDER, from: true, shards: true } satisfies Names<Client.RestoreShardsOptions>,
-  recover: { ...ORDER, shards: true, giveUp: true, planHash: true } satisfies Names<Client.RecoverShardsOptions>,
-  confirm: { ...ORDER, deploymentId: true, lineage: true } satisfies Names<Client.ConfirmRecoveryOptions>,
-  backup: { ...CALL_OPTIONS, to: true, keep: true, mastersOnly: true } satisfies Names<Client.BackupOptions>,
-  scrub: { ...AUDIT, ...WAIT, shards: true } satisfies Names<Client.ScrubOptions>,
+  } satisfies OptionNames<Client.CreateKeyspaceOptions>,
+  changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies OptionNames<Client.ChangeShardOptions>,
+  moveReplica: { ...FORCED, from: true, to: true } satisfies OptionNames<Client.MoveReplicaOptions>,
+  restore: { ...ORDER, from: true, shards: true } satisfies OptionNames<Client.RestoreShardsOptions>,
+  recover: { ...ORDER, shards: true, giveUp: true, planHash: true } satisfies OptionNames<Client.RecoverShardsOptions>,
+  confirm: { ...ORDER, deploymentId: true, lineage: true } satisfies OptionNames<Client.ConfirmRecoveryOptions>,
+  backup: { ...CALL_OPTIONS, to: true, keep: true, mastersOnly: true } satisfies OptionNames<Client.BackupOptions>,
+  scrub: { ...AUDIT, ...WAIT, shards: true } satisfies OptionNames<Client.ScrubOptions>,
   adoptShard: { ...ORDER, name: true },
   holdShard: { ...AUDIT, forMs: true },
   acknowledge: { ...AUDIT, undo: true },
@@ -52,8 +52,8 @@ export const NAMES = {
     ...MEMBERS,
     shards: true,
     allowPause: true,
-  } satisfies Names<Client.ChangeKeyspaceOptions>,
-  splitShard: { ...ORDER, allowPause: true } satisfies Names<Client.SplitShardOptions>,
+  } satisfies OptionNames<Client.ChangeKeyspaceOptions>,
+  splitShard: { ...ORDER, allowPause: true } satisfies OptionNames<Client.SplitShardOptions>,
   deleteKeyspace: { ...ORDER, deleteShards: true },
   shards: { ...CALL_OPTIONS, unhealthy: true, host: true },
   operations: { ...CALL_OPTIONS, shard: true, finished: true },
@@ -64,7 +64,7 @@ export const NAMES = {
     restartsPerHost: true,
     requestsPerHost: true,
     snapshotBytesPerSecond: true,
-  } satisfies Names<Client.WorkLimits>,
+  } satisfies OptionNames<Client.WorkLimits>,
 } as const;
 
 const SWITCHES: ReadonlySet<string> = new Set([
@@ -85,7 +85,7 @@ const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
 ]);
 
-export function checkQuery(check: OptionCheck, options: object | undefined, names: AnyNames): void {
+export function checkQueryOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   check.names(options, names);
   for (const [name, value] of Object.entries(options ?? {})) {
     if (names[name] !== true || !SWITCHES.has(name) || !value || value === true) continue;
@@ -110,7 +110,7 @@ export function checkChangeOptions(check: OptionCheck, options: object | undefin
     if (isKnown && name === "key" && value === "")
       throw invalid("key is empty, expected a string that identifies this call");
   }
-  checkQuery(check, options, names);
+  checkQueryOptions(check, options, names);
 }
 
 /**

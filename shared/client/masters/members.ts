@@ -3,7 +3,7 @@
 export const MEMBER_FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
 
 /** The defaults of new shards until an operator sets others. */
-export const INITIAL_DEFAULTS = { voters: 3, nonVotings: 0, witnesses: 0, placement: [] } as const;
+export const INITIAL_SHARD_DEFAULTS = { voters: 3, nonVotings: 0, witnesses: 0, placement: [] } as const;
 
 interface GivenMembers {
   readonly voters?: number | undefined;
@@ -14,16 +14,16 @@ interface GivenMembers {
 
 /**
  * Converts the members and placement rules to the fields of a request. `fields` lists the values that the caller has
- * given, and `defaulted` lists the omitted values. Omitted values are sent as `INITIAL_DEFAULTS`, because masters of
- * version 0.1 ignore `defaulted`.
+ * given, and `defaulted` lists the omitted values. Omitted values are sent as `INITIAL_SHARD_DEFAULTS`, because masters
+ * of version 0.1 ignore `defaulted`.
  */
 export function membersToWire({ voters, nonVoters: nonVotings, witnesses, place: placement }: GivenMembers) {
   const given = { voters, nonVotings, witnesses, placement };
   return {
-    voters: voters ?? INITIAL_DEFAULTS.voters,
-    nonVotings: nonVotings ?? INITIAL_DEFAULTS.nonVotings,
-    witnesses: witnesses ?? INITIAL_DEFAULTS.witnesses,
-    placement: [...(placement ?? INITIAL_DEFAULTS.placement)],
+    voters: voters ?? INITIAL_SHARD_DEFAULTS.voters,
+    nonVotings: nonVotings ?? INITIAL_SHARD_DEFAULTS.nonVotings,
+    witnesses: witnesses ?? INITIAL_SHARD_DEFAULTS.witnesses,
+    placement: [...(placement ?? INITIAL_SHARD_DEFAULTS.placement)],
     fields: MEMBER_FIELDS.filter((field) => given[field] !== undefined),
     defaulted: MEMBER_FIELDS.filter((field) => given[field] === undefined),
   };

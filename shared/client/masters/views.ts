@@ -3,8 +3,8 @@
  * and custom planner modules receive them.
  */
 import type { drumline } from "#gen/drumline.js";
-import { copyLeftMs } from "../../text/size-text.js";
-import type { CopyProgress } from "../../types/control.js";
+import { transferTimeLeftMs } from "../../text/size-text.js";
+import type { SnapshotTransferProgress } from "../../types/control.js";
 import type { ShardPlacement } from "../../types/placement.js";
 
 /** A member of a shard, as the masters see it. */
@@ -198,7 +198,7 @@ export interface MasterEvent {
 /** The role names, indexed by the values of the protobuf enum `Role`. */
 const ROLES = ["", "voter", "nonVoting", "witness"] as const;
 
-function copyFromWire(copy: drumline.v1.CopyProgress.$Properties | null | undefined): CopyProgress {
+function copyFromWire(copy: drumline.v1.CopyProgress.$Properties | null | undefined): SnapshotTransferProgress {
   const { sentBytes = 0, totalBytes = 0, bytesPerSecond = 0 } = copy ?? {};
   return { sentBytes: sentBytes ?? 0, totalBytes: totalBytes ?? 0, bytesPerSecond: bytesPerSecond ?? 0 };
 }
@@ -236,7 +236,7 @@ export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
       version: r.version ?? "",
       copiedBytes: r.copy?.sentBytes ?? 0,
       copyBytes: r.copy?.totalBytes ?? 0,
-      copyLeftMs: copyLeftMs(copyFromWire(r.copy)),
+      copyLeftMs: transferTimeLeftMs(copyFromWire(r.copy)),
     })),
     ...(s.splitInto?.length ? { splitInto: s.splitInto } : {}),
     ...(s.writeRefusal ? { writeRefusal: s.writeRefusal } : {}),

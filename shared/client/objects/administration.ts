@@ -3,13 +3,13 @@ import { OptionCheck } from "../../access/option-check.js";
 import { invalid } from "../../input/arguments.js";
 import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
 import { checkKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
-import { stoppable } from "../../objects/handle.js";
+import { toAbortableWatch } from "../../objects/handle.js";
 import {
   type AmendedCounts,
+  createOperationCaller,
   type FailureReport,
   type ObjectInspection,
   type ObjectRecord,
-  operateWith,
   type TaskRepair,
   type TaskSelection,
 } from "../../objects/operations.js";
@@ -23,22 +23,22 @@ import {
   type FeedPort,
   type RecordBatch,
 } from "./feed.js";
-import { acrossSplits, type KeyedShards, type SendWithId, writePage } from "./import-route.js";
-import { findFailures, inspectObject, type Links } from "./inspect.js";
-import { askEach, pagesOfEach } from "./successors.js";
+import { type KeyedShards, type SendWithId, withRetryAfterSplit, writePage } from "./import-route.js";
+import { type ClientConnections, findFailures, inspectObject } from "./inspect.js";
+import { askEachShard, readShardPages } from "./successors.js";
 import {
+  type CallShardOperation,
   exportShards,
   type ImportCounts,
   type ImportOptions,
   type ImportTarget,
   importRecords,
-  type Operate,
   withRevisions,
 } from "./transfer.js";
 
 /** How the shards of one keyspace are reached. */
 export interface AdministrationParts extends KeyedShards {
-  links(): Links;
+  links(): ClientConnections;
   feed(): Promise<FeedPort>;
   /** Returns the hosts' wall-clock time in milliseconds since 1970. The method is absent if there are no hosts. */
   time?(): number;
@@ -52,7 +52,7 @@ export interface AdministrationParts extends KeyedShards {
 export class Administration {
   readonly #parts: AdministrationParts;
   readonly #check = new OptionCheck("ObjectClient");
-  readonly #operate: Operate = operateWith((call) => {
+  readonly #operate: CallShardOperation = createOperationCaller((call) => {
     const { shards, timeoutMs } = this.#parts.links();
     return shards.callObject(call, { timeoutMs });
   });
@@ -111,10 +111,10 @@ export class Administration {
         time: () => parts.time?.() ?? 0,
         write,
         keyspace: { shardIds: () => parts.shardIds(), successors: parts.successors, operate: this.#operate },
-        operate: acrossSplits(parts, this.#operate),
-        operateOnce: acrossSplits(
+        operate: withRetryAfterSplit(parts, this.#operate),
+        operateOnce: withRetryAfterSplit(
           parts,
-          operateWith((call) => parts.call(call)),
+          createOperationCaller((call) => parts.call(call)),
         ),
       },
       options ?? {},
@@ -126,7 +126,7 @@ export class Administration {
     options: ChangesOptions<Type> = {},
   ): ObjectWatch<ChangeBatch<ObjectChange<Type>>> {
     const checked = checkChangesOptions(options);
-    const batches: ObjectWatch<unknown> = stoppable((left) => this.#feed(checked, false, left));
+    const batches: ObjectWatch<unknown> = toAbortableWatch((left) => this.#feed(checked, false, left));
     return batches as ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
   }
 
@@ -143,7 +143,7 @@ export class Administration {
   async setChangeLog(bound: number | true): Promise<number> {
     const set = (shardId: ShardId): Promise<number> => this.#operate(shardId, "changeLog", bound);
     try {
-      return Math.min(...(await askEach(this.#parts.successors, await this.#parts.shardIds(), set)));
+      return Math.min(...(await askEachShard(this.#parts.successors, await this.#parts.shardIds(), set)));
     } catch (error) {
       throw explainOldHost(error);
     }
@@ -186,7 +186,7 @@ export class Administration {
       const page = await this.#operate(shardId, "keys", { type, after, prefix });
       return { page, next: page.at(-1) };
     };
-    for await (const keys of pagesOfEach(this.#parts.successors, await this.#parts.shardIds(), read)) yield* keys;
+    for await (const keys of readShardPages(this.#parts.successors, await this.#parts.shardIds(), read)) yield* keys;
   }
 
   async #amend(
@@ -205,7 +205,7 @@ export class Administration {
       const page = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
       return { page, next: page.next };
     };
-    for await (const page of pagesOfEach(this.#parts.successors, shardIds, amend)) {
+    for await (const page of readShardPages(this.#parts.successors, shardIds, amend)) {
       counts.tasks += page.tasks;
       counts.objects += page.objects;
     }

@@ -9,7 +9,7 @@ import { slotOf } from "../../codec/slots.js";
 import { createPlainEnv, sleep } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
 import { isApiAddress, splitList } from "../../input/host-port.js";
-import type { Names } from "../../input/option-names.js";
+import type { OptionNames } from "../../input/option-names.js";
 import { CallWarnings, checkKeysOptions, type OnWarning } from "../../objects/call-warnings.js";
 import {
   checkKey,
@@ -18,11 +18,11 @@ import {
   type ObjectHandle,
   type ObjectWatch,
 } from "../../objects/define.js";
-import { type FindOptions, findIn, type Hit, type IndexName } from "../../objects/find.js";
-import { type CollectionName, type FollowedRow, followIn, positionOf } from "../../objects/follow.js";
+import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../objects/find.js";
+import { type CollectionName, type FollowedRow, followCollection, parseFollowOptions } from "../../objects/follow.js";
 import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
-import { type ObjectShardStatus, type Operate, operateWith } from "../../objects/operations.js";
+import { type CallShardOperation, createOperationCaller, type ObjectShardStatus } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
@@ -35,16 +35,21 @@ import { ShardRegistry } from "../shards/shard-registry.js";
 import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
-import { finders, follower, readingAhead } from "./data-calls.js";
-import { callerOfExists, existsFor, isListed } from "./exists.js";
-import { roundsWithin } from "./find-wait.js";
-import { namesOf } from "./idempotency-key.js";
-import type { Links } from "./inspect.js";
+import { createFollowTransport, createShardFinders, withPagePrefetch } from "./data-calls.js";
+import { existsAsCaller, isListed, readExistsCallerOption } from "./exists.js";
+import { createIndexRetrySchedule } from "./find-wait.js";
+import { deriveIdempotentClientIds } from "./idempotency-key.js";
+import type { ClientConnections } from "./inspect.js";
 import type { FeedClient } from "./object-client.js";
-import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
+import {
+  type ClientFollowOptions,
+  checkHandleOptions,
+  type HandleOptions,
+  readCallerOption,
+} from "./object-options.js";
 import { PageWindow } from "./page-window.js";
-import { Route, routeAs, routeFor } from "./route.js";
-import { askEach, pagesReadAhead, type Successors } from "./successors.js";
+import { createBrowserUserRoute, createServerCallerRoute, Route } from "./route.js";
+import { askEachShard, type FindSplitSuccessors, readShardPagesWithPrefetch } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -58,7 +63,7 @@ export interface ConnectOptions extends ClientAccess {
   readonly timeoutMs?: number;
 }
 
-const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
+const CONNECT_OPTIONS: OptionNames<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
 
 /**
  * Implements the public `connect`, which is documented in nodehost/objects-on-demand.ts and loads this file at its
@@ -111,7 +116,7 @@ function nameOf(type: string | ObjectDefinition): string {
  */
 async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
   try {
-    return await operateWith((call) => shards.callObject(call, limit))(shardId, "caller", []);
+    return await createOperationCaller((call) => shards.callObject(call, limit))(shardId, "caller", []);
   } catch (error) {
     if (!isOpError(error)) throw error;
     // The command itself was not sent.
@@ -123,7 +128,7 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
 export class KeyspaceClient extends Administration implements FeedClient {
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
-  readonly #successors: Successors;
+  readonly #successors: FindSplitSuccessors;
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
@@ -210,7 +215,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     }
     const checked = checkHandleOptions(options);
     const { signal, timeoutMs, caller } = checked;
-    const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
+    const route = caller === undefined ? this.#route : createServerCallerRoute(caller, this.#shards, this.#timeoutMs);
     return handleOf(nameOf(type), key, {
       keyspace: this.#keyspace,
       call: (message) => this.#callWith(route, message, checked),
@@ -225,11 +230,11 @@ export class KeyspaceClient extends Administration implements FeedClient {
     options?: ClientCallOptions & { readonly caller?: string | undefined },
   ): Promise<boolean> {
     checkKey(key);
-    const caller = callerOfExists(options, this.#check);
+    const caller = readExistsCallerOption(options, this.#check);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     if (caller !== undefined) {
-      const route = routeFor(caller, this.#shards, timeoutMs);
-      return await existsFor(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
+      const route = createServerCallerRoute(caller, this.#shards, timeoutMs);
+      return await existsAsCaller(route, await this.#shardOf(key), { type: nameOf(type), key }, signal);
     }
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     for (;;) {
@@ -275,7 +280,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
       const page = await window.carry(1, this.#shards.listObjects(listing, limit));
       return { page, next: page.length < PAGE_KEYS ? undefined : page.at(-1) };
     };
-    for await (const keys of pagesReadAhead(this.#successors, shardIds, read, window)) {
+    for await (const keys of readShardPagesWithPrefetch(this.#successors, shardIds, read, window)) {
       // The page may have been read before the signal aborted.
       if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
       yield* keys;
@@ -298,9 +303,14 @@ export class KeyspaceClient extends Administration implements FeedClient {
   }
 
   async *#find(type: ObjectDefinition | string, index: string, options: unknown, onWarning: OnWarning) {
-    const shards = finders(this.#route, await this.#shardIds(), this.#successors);
-    const rounds = roundsWithin(this.#timeoutMs);
-    yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index, rounds }, options, onWarning);
+    const shards = createShardFinders(this.#route, await this.#shardIds(), this.#successors);
+    const rounds = createIndexRetrySchedule(this.#timeoutMs);
+    yield* findAcrossShards(
+      shards,
+      { type: typeof type === "string" ? type : type.name, index, rounds },
+      options,
+      onWarning,
+    );
   }
 
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
@@ -310,25 +320,27 @@ export class KeyspaceClient extends Administration implements FeedClient {
     options?: ClientFollowOptions,
   ): ObjectWatch<FollowedRow<Definition, Name>> {
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
-    const caller = callerIn(options);
+    const caller = readCallerOption(options);
     const shardOf = (of: string) => this.#shardOf(of);
-    const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
-    const transport = readingAhead(follower(route, shardOf));
-    const rows = followIn(transport, followed, positionOf(options, ["caller"]), { hasEnded: () => this.#isClosed });
+    const route = caller === undefined ? this.#route : createServerCallerRoute(caller, this.#shards, this.#timeoutMs);
+    const transport = withPagePrefetch(createFollowTransport(route, shardOf));
+    const rows = followCollection(transport, followed, parseFollowOptions(options, ["caller"]), {
+      hasEnded: () => this.#isClosed,
+    });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
   attach(server: WebServer, options: AttachOptions): Attachment {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     const links = { shards: this.#shards, timeoutMs: this.#timeoutMs, shardOf: (key: string) => this.#shardOf(key) };
-    const route = { time: () => this.#registry.time(), as: (caller: string) => routeAs(caller, links) };
+    const route = { time: () => this.#registry.time(), as: (caller: string) => createBrowserUserRoute(caller, links) };
     const attachment = attach(server, options, route, () => this.#attachments.delete(attachment));
     this.#attachments.add(attachment);
     return attachment;
   }
 
   async status(): Promise<ObjectShardStatus[]> {
-    return await askEach(this.#successors, await this.#shardIds(), async (shardId) => {
+    return await askEachShard(this.#successors, await this.#shardIds(), async (shardId) => {
       const status = await this.#operate(shardId, "status", undefined);
       // Filter out removed replicas. A shard keeps the versions that they have reported, unless these versions stop the
       // leader from running commands.
@@ -352,7 +364,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     return this.#closing.signal.aborted;
   }
 
-  get #links(): Links {
+  get #links(): ClientConnections {
     return { registry: this.#registry, shards: this.#shards, timeoutMs: this.#timeoutMs };
   }
 
@@ -378,7 +390,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     if (caller === undefined) {
       this.#identity ??= { caller: await askCaller(this.#shards, shardId, { timeoutMs, ...(signal && { signal }) }) };
     }
-    const names = namesOf({ ...message, caller: caller ?? this.#identity?.caller }, [idempotencyKey]);
+    const names = deriveIdempotentClientIds({ ...message, caller: caller ?? this.#identity?.caller }, [idempotencyKey]);
     return await route.command(this.#ids, shardId, message, { timeoutMs, signal, names });
   }
 
@@ -395,5 +407,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     }
   }
 
-  readonly #operate: Operate = operateWith((call) => this.#shards.callObject(call, { timeoutMs: this.#timeoutMs }));
+  readonly #operate: CallShardOperation = createOperationCaller((call) =>
+    this.#shards.callObject(call, { timeoutMs: this.#timeoutMs }),
+  );
 }

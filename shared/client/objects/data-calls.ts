@@ -1,5 +1,5 @@
 /** The calls to shards that implement `find` and `follow`, for the client, the HTTP gateway and the test kit. */
-import { type FindRequest, type FoundPage, joinedPage } from "../../objects/find.js";
+import { type FindRequest, type FoundPage, mergeFoundPages } from "../../objects/find.js";
 import type { FollowedPage, FollowTransport } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
@@ -8,7 +8,7 @@ import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { ReadAhead } from "./page-window.js";
-import { askEach, NO_SUCCESSORS } from "./successors.js";
+import { askEachShard, NO_SUCCESSORS } from "./successors.js";
 
 /** Reaches the shards of one keyspace. */
 export interface DataRoute {
@@ -22,7 +22,7 @@ export interface DataRoute {
  * Returns one function for each shard, which reads a page of `find` results from that shard. If the shard is split, the
  * function continues with its child shards.
  */
-export function finders(
+export function createShardFinders(
   route: DataRoute,
   shardIds: readonly ShardId[],
   successors = NO_SUCCESSORS,
@@ -30,18 +30,18 @@ export function finders(
   return shardIds.map((first) => {
     let asked = [first];
     return async (request) => {
-      const answers = await askEach(successors, asked, async (shardId) => {
+      const answers = await askEachShard(successors, asked, async (shardId) => {
         const { value } = await route.call({ ...operationCall(shardId, "find", request), caller: route.caller });
         return { shardId, page: decodeValue(value) as FoundPage };
       });
       asked = answers.map(({ shardId }) => shardId);
       const pages = answers.map(({ page }) => page);
-      return (pages.length === 1 ? pages[0] : undefined) ?? joinedPage(request, pages);
+      return (pages.length === 1 ? pages[0] : undefined) ?? mergeFoundPages(request, pages);
     };
   });
 }
 
-export function follower(route: DataRoute, shardOf: (key: string) => Promise<ShardId>): FollowTransport {
+export function createFollowTransport(route: DataRoute, shardOf: (key: string) => Promise<ShardId>): FollowTransport {
   const { caller } = route;
   return {
     async page(request, signal) {
@@ -58,7 +58,7 @@ export function follower(route: DataRoute, shardOf: (key: string) => Promise<Sha
  * Wraps a transport so that it prefetches pages of rows for one `follow` loop of a client. A gateway does not prefetch,
  * because it would have to keep the pages of all its slow readers in memory.
  */
-export function readingAhead({ page, watch }: FollowTransport): FollowTransport {
+export function withPagePrefetch({ page, watch }: FollowTransport): FollowTransport {
   const ahead = new ReadAhead<FollowedPage>();
   return {
     page(request, signal) {

@@ -10,20 +10,20 @@ import type { ObjectListing } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { DataRoute } from "./data-calls.js";
-import { callerIn } from "./object-options.js";
+import { readCallerOption } from "./object-options.js";
 
 const OPTIONS = { ...CALL_OPTIONS, caller: true } as const;
 
 /** Checks the options of `exists`. Version 0.4 ignored `caller`, so a value that is not a string only gets a warning. */
-export function callerOfExists(options: object | undefined, check: OptionCheck): string | undefined {
+export function readExistsCallerOption(options: object | undefined, check: OptionCheck): string | undefined {
   check.names(options, OPTIONS);
-  if (typeof Object(options).caller === "string") return callerIn(options);
+  if (typeof Object(options).caller === "string") return readCallerOption(options);
   if ("caller" in Object(options)) check.ignores("a caller of exists that is not a string, and asks in its own name");
   return undefined;
 }
 
 /** Asks the shard whether the object exists, in the name of the user `route.caller`. */
-export async function existsFor(
+export async function existsAsCaller(
   route: DataRoute,
   shardId: ShardId,
   object: Operations["exists"][0],

@@ -8,7 +8,7 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../codec/bytes.js";
 import { OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
-import { shown } from "../../objects/order.js";
+import { describeWithoutContent } from "../../objects/order.js";
 import { ValueReader, ValueWriter } from "../../objects/value.js";
 
 const VERSION = 1;
@@ -36,7 +36,9 @@ export function encodeCursor(positions: Positions, types: Types = []): string {
 export function decodeCursor(cursor: unknown, wanted: Types): Positions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
   if (types === undefined || positions === undefined) {
-    throw invalid(`after of changes is ${shown(cursor)}, expected the whole cursor of a batch, or undefined`);
+    throw invalid(
+      `after of changes is ${describeWithoutContent(cursor)}, expected the whole cursor of a batch, or undefined`,
+    );
   }
   if (types.length === 0 || wanted?.every((type) => types.includes(type))) return positions;
   throw new OpError(

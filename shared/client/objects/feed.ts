@@ -20,18 +20,18 @@ import type {
   ChangesPage,
   RemovedObject,
 } from "../../objects/changes.js";
-import { optionsOf } from "../../objects/collection.js";
+import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition } from "../../objects/define.js";
 import { type EncodedChange, type ObjectRecord, type ObjectTimer, operationCall } from "../../objects/operations.js";
 import { OPERATION_TYPE } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
-import { levelNeeded } from "../../types/features.js";
+import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import type { DataRoute } from "./data-calls.js";
 import { decodeCursor, encodeCursor, type Positions } from "./feed-cursor.js";
 import { ShardFeed } from "./shard-feed.js";
-import type { Successors } from "./successors.js";
+import type { FindSplitSuccessors } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 
 const CONCURRENT_SHARDS = 16;
@@ -59,7 +59,7 @@ export interface FeedShard {
 /** How the feed reaches one keyspace. */
 export interface FeedPort {
   readonly route: DataRoute;
-  readonly successors: Successors;
+  readonly successors: FindSplitSuccessors;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
   /** Returns the shards of the keyspace, in the order of their slots. */
@@ -290,7 +290,7 @@ export class Feed {
  */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
   // With a misspelled `after`, the reader would miss the objects that were removed while it was away.
-  optionsOf(options, "changes", ["after", "types", "signal"]);
+  checkOptionsObject(options, "changes", ["after", "types", "signal"]);
   const { after, types, signal } = options;
   const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);
   if (types !== undefined && !(Array.isArray(types) && types.length > 0 && types.every(isType))) {
@@ -326,7 +326,7 @@ function explainToReader(error: unknown): unknown {
  */
 export function explainOldHost(error: unknown): unknown {
   if (!hasReason(error, "unknownOperation")) return error;
-  return new OpError("DL_ERR_VERSION", levelNeeded("the change log", "changeLog"), { cause: error });
+  return new OpError("DL_ERR_VERSION", levelNeededMessage("the change log", "changeLog"), { cause: error });
 }
 
 function decodeChange(change: EncodedChange): RecordChange {

@@ -6,7 +6,7 @@ const FIRST_MS = 10;
 const MAX_MS = 500;
 
 /** Returns a retry schedule with exponential backoff. Each run of the schedule ends `timeoutMs` after it began. */
-export function roundsWithin(timeoutMs: number): RetrySchedule {
+export function createIndexRetrySchedule(timeoutMs: number): RetrySchedule {
   return async function* () {
     const endMs = performance.now() + timeoutMs;
     for (let round = 0; performance.now() < endMs; round++) {

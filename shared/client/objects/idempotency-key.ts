@@ -17,7 +17,7 @@ const QUOTED = /^"((?:[^"\\]|\\["\\])*)"$/;
  * Derives the client id of a call from its idempotency key, and the `alias` from the key's other form (with or without
  * quotes). `headers` are the values of all Idempotency-Key headers of the request. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function namesOf(
+export function deriveIdempotentClientIds(
   { caller, type, key, name }: Pick<ObjectCall, "caller" | "type" | "key" | "name">,
   headers: readonly string[],
 ): { readonly client: string; readonly alias: string } {

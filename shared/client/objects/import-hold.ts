@@ -9,9 +9,9 @@
  */
 import { hasReason, OpError } from "../../errors.js";
 import type { ImportId, ImportState } from "../../objects/imports.js";
-import type { Operate } from "../../objects/operations.js";
+import type { CallShardOperation } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
-import { askEach, pagesOfEach, type Successors } from "./successors.js";
+import { askEachShard, type FindSplitSuccessors, readShardPages } from "./successors.js";
 
 const WRITING = "writing";
 /** The prefix of the progress note after all objects are written. The checksum of all records follows it. */
@@ -25,14 +25,14 @@ export type ObjectName = { readonly type: string; readonly key: string };
  */
 export interface ImportKeyspace {
   shardIds(): Promise<readonly ShardId[]>;
-  readonly successors: Successors;
-  readonly operate: Operate;
+  readonly successors: FindSplitSuccessors;
+  readonly operate: CallShardOperation;
 }
 
-export class ImportHold {
+export class ImportTimerSuspension {
   readonly #keyspace: ImportKeyspace;
   /** Sends operations to the shard that has the import's first object, even if that shard is split meanwhile. */
-  readonly #operate: Operate;
+  readonly #operate: CallShardOperation;
   readonly #shardId: ShardId;
   readonly #id: ImportId;
   #progress = "";
@@ -40,7 +40,7 @@ export class ImportHold {
   isSupported = false;
   holdsAll = false;
 
-  constructor(keyspace: ImportKeyspace, operate: Operate, shardId: ShardId, id: ImportId) {
+  constructor(keyspace: ImportKeyspace, operate: CallShardOperation, shardId: ShardId, id: ImportId) {
     this.#keyspace = keyspace;
     this.#operate = operate;
     this.#shardId = shardId;
@@ -95,7 +95,7 @@ export class ImportHold {
     };
     let others = 0;
     const releaseShard = async (shardId: ShardId): Promise<void> => {
-      for await (const count of pagesOfEach(successors, [shardId], releasePage)) others += count;
+      for await (const count of readShardPages(successors, [shardId], releasePage)) others += count;
     };
     for (const result of await Promise.allSettled(shardIds.map(releaseShard))) {
       if (result.status === "rejected") throw result.reason;
@@ -115,7 +115,9 @@ export class ImportHold {
 
   async #isKeyspaceEmpty(): Promise<boolean> {
     const { successors, shardIds, operate } = this.#keyspace;
-    const statuses = await askEach(successors, await shardIds(), (shardId) => operate(shardId, "status", undefined));
+    const statuses = await askEachShard(successors, await shardIds(), (shardId) =>
+      operate(shardId, "status", undefined),
+    );
     return statuses.every(({ objects }) => Object.keys(objects).length === 0);
   }
 

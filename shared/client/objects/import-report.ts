@@ -2,7 +2,7 @@
 import { type PageResult, RecordResult } from "../../objects/imports.js";
 import type { EncodedRecord } from "../../objects/operations.js";
 import { isConditional } from "../../objects/revision.js";
-import { levelNeeded } from "../../types/features.js";
+import { levelNeededMessage } from "../../types/features.js";
 import type { ObjectName } from "./import-hold.js";
 import { nameOf } from "./record-kinds.js";
 
@@ -51,7 +51,7 @@ export class ImportReport {
     const more = this.#skipped > NAMES_MAX ? ", and more: the option onSkipped gets all names" : "";
     if (this.#skipped > 0)
       yield `the import skipped ${this.#skipped} existing objects: ${this.#names.join(", ")}${more}`;
-    if (this.#unnamed > 0) yield levelNeeded(`naming ${this.#unnamed} of the skipped objects`, "importRules");
+    if (this.#unnamed > 0) yield levelNeededMessage(`naming ${this.#unnamed} of the skipped objects`, "importRules");
   }
 }
 

@@ -7,16 +7,16 @@
  */
 import { isOpError } from "../../errors.js";
 import type { PageResult } from "../../objects/imports.js";
-import { type ImportPage, type Operate, type Operations, operationCall } from "../../objects/operations.js";
+import { type CallShardOperation, type ImportPage, type Operations, operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { countWritten } from "./import-report.js";
-import type { Successors } from "./successors.js";
+import type { FindSplitSuccessors } from "./successors.js";
 
 export interface KeyedShards {
-  readonly successors: Successors;
+  readonly successors: FindSplitSuccessors;
   shardOf(key: string): Promise<ShardId>;
 }
 
@@ -76,8 +76,8 @@ async function storedAnswer(
  * writing pages. An operation with a key goes to the child that has the key. The other operations only check something
  * against the object definitions, which any child can do.
  */
-export function acrossSplits(shards: KeyedShards, operate: Operate): Operate {
-  const across: Operate = async (shardId, name, argument) => {
+export function withRetryAfterSplit(shards: KeyedShards, operate: CallShardOperation): CallShardOperation {
+  const across: CallShardOperation = async (shardId, name, argument) => {
     try {
       return await operate(shardId, name, argument);
     } catch (error) {

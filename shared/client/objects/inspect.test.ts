@@ -5,14 +5,14 @@ import { test } from "node:test";
 import { oneByOne } from "../../../test/kit/fake-objects.js";
 import { Hosts } from "../../../test/kit/hosts.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
-import { PHRASES } from "../../codec/older-peers.js";
+import { STABLE_ERROR_PHRASES } from "../../codec/older-peers.js";
 import { OpError } from "../../errors.js";
 import { operationCall } from "../../objects/operations.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
 import { findFailures } from "./inspect.js";
-import type { Operate } from "./transfer.js";
+import type { CallShardOperation } from "./transfer.js";
 
 const TASK = { type: "order", key: "a", name: "pay", failures: 2, error: "order.pay, 12ab", dueMs: 5 };
 
@@ -39,7 +39,7 @@ test("an error report has what each host can tell, whether it is healthy, broken
   const shards = new ShardClient(async () => addresses);
   t.after(() => shards.close());
   const links = { registry: { addressesOf: () => addresses }, shards, timeoutMs: HANG_MS };
-  const operate: Operate = async (shardId, name, argument) =>
+  const operate: CallShardOperation = async (shardId, name, argument) =>
     decodeValue(
       (await shards.callObject(operationCall(shardId, name, argument), { timeoutMs: HANG_MS })).value,
     ) as never;
@@ -49,7 +49,7 @@ test("an error report has what each host can tell, whether it is healthy, broken
 
   // Whichever attempt the time limit ends, the caller is not told about leaders.
   answers[0] = () => {
-    throw new OpError("DL_ERR_SHARD_NOT_READY", PHRASES.deploying, { fields: { reason: "deploying" } });
+    throw new OpError("DL_ERR_SHARD_NOT_READY", STABLE_ERROR_PHRASES.deploying, { fields: { reason: "deploying" } });
   };
   answers[1] = () => {
     throw new OpError("DL_ERR_NOT_LEADER");

@@ -12,16 +12,16 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
-import { askEach, NO_SUCCESSORS, type Successors } from "./successors.js";
+import { askEachShard, type FindSplitSuccessors, NO_SUCCESSORS } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
-import type { Operate } from "./transfer.js";
+import type { CallShardOperation } from "./transfer.js";
 
 interface Caller {
   callObject(call: ObjectCall, limit: { readonly timeoutMs: number }): Promise<ObjectAnswer>;
 }
 
 /** The connections of a client. */
-export interface Links {
+export interface ClientConnections {
   readonly registry: Pick<ShardRegistry, "addressesOf">;
   readonly shards: Caller & { host(address: string): Caller };
   readonly timeoutMs: number;
@@ -29,7 +29,7 @@ export interface Links {
 
 /** Reads one object of a shard. */
 export async function inspectObject(
-  operate: Operate,
+  operate: CallShardOperation,
   shardId: ShardId,
   object: { readonly type: string; readonly key: string },
 ): Promise<ObjectInspection> {
@@ -53,14 +53,14 @@ export async function inspectObject(
  * does not answer is named in the report. Rejects only if no shard answers.
  */
 export async function findFailures(
-  links: Links & { readonly successors?: Successors },
-  operate: Operate,
+  links: ClientConnections & { readonly successors?: FindSplitSuccessors },
+  operate: CallShardOperation,
   shardIds: readonly ShardId[],
   selection: TaskSelection,
 ): Promise<FailureReport> {
   const addresses = [...new Set(shardIds.flatMap((shardId) => links.registry.addressesOf(shardId)))];
   const pagesOf = (shardId: ShardId) =>
-    askEach(links.successors ?? NO_SUCCESSORS, [shardId], (asked) => operate(asked, "failing", selection));
+    askEachShard(links.successors ?? NO_SUCCESSORS, [shardId], (asked) => operate(asked, "failing", selection));
   const [pages, lists] = await Promise.all([
     Promise.allSettled(shardIds.map(pagesOf)),
     Promise.allSettled(addresses.map((address) => recentOf(links, address, shardIds))),
@@ -99,7 +99,7 @@ export async function findFailures(
 }
 
 async function recentOf(
-  { shards, timeoutMs }: Links,
+  { shards, timeoutMs }: ClientConnections,
   address: string,
   shardIds: readonly ShardId[],
 ): Promise<readonly EncodedFailure[]> {

@@ -1,10 +1,10 @@
 /** The options of one handle, and their checks. */
 
 import { invalid } from "../../input/arguments.js";
-import { optionsOf } from "../../objects/collection.js";
+import { checkOptionsObject } from "../../objects/collection.js";
 import type { ObjectOptions } from "../../objects/definition.js";
 import type { FollowOptions } from "../../objects/follow.js";
-import { shown } from "../../objects/order.js";
+import { describeWithoutContent } from "../../objects/order.js";
 import { CALLER_CHARS_MAX } from "../../objects/port.js";
 
 export type { ObjectOptions };
@@ -35,15 +35,19 @@ const TIMEOUT_MAX_MS = 2 ** 31 - 1;
  * `idempotencyKey`, a command could run twice.
  */
 export function checkObjectOptions(options: ObjectOptions, names = NAMES): ObjectOptions {
-  const { idempotencyKey, signal, timeoutMs } = optionsOf(options, "object", names);
+  const { idempotencyKey, signal, timeoutMs } = checkOptionsObject(options, "object", names);
   if (idempotencyKey !== undefined && (typeof idempotencyKey !== "string" || ["", '""'].includes(idempotencyKey))) {
-    throw invalid(`idempotencyKey is ${shown(idempotencyKey)}, expected a string such as a new UUID for each command`);
+    throw invalid(
+      `idempotencyKey is ${describeWithoutContent(idempotencyKey)}, expected a string such as a new UUID for each command`,
+    );
   }
   if (signal !== undefined && typeof Object(signal).addEventListener !== "function") {
-    throw invalid(`signal is ${shown(signal)}, expected an AbortSignal`);
+    throw invalid(`signal is ${describeWithoutContent(signal)}, expected an AbortSignal`);
   }
   if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= TIMEOUT_MAX_MS)) {
-    throw invalid(`timeoutMs is ${shown(timeoutMs)}, expected milliseconds from 1 to ${TIMEOUT_MAX_MS}`);
+    throw invalid(
+      `timeoutMs is ${describeWithoutContent(timeoutMs)}, expected milliseconds from 1 to ${TIMEOUT_MAX_MS}`,
+    );
   }
   return { ...options, timeoutMs: options.timeoutMs && Math.ceil(options.timeoutMs) };
 }
@@ -51,7 +55,7 @@ export function checkObjectOptions(options: ObjectOptions, names = NAMES): Objec
 /** Checks the options of a client's handle, which also takes `caller`. */
 export function checkHandleOptions(options: HandleOptions): HandleOptions {
   const checked = checkObjectOptions(options, [...NAMES, "caller"]);
-  callerIn(options);
+  readCallerOption(options);
   return checked;
 }
 
@@ -59,12 +63,14 @@ export function checkHandleOptions(options: HandleOptions): HandleOptions {
  * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT, even if the option is present
  * with the value undefined, because a visitor without a login would get the permissions of the server.
  */
-export function callerIn(options: unknown): string | undefined {
+export function readCallerOption(options: unknown): string | undefined {
   if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;
   const { caller } = options;
   if (typeof caller === "string" && caller !== "" && caller.length <= CALLER_CHARS_MAX && caller.isWellFormed()) {
     return caller;
   }
   const expected = `a user's name of 1 to ${CALLER_CHARS_MAX} characters`;
-  throw invalid(`caller is ${shown(caller)}, expected ${expected}; leave it out to call in the name of this client`);
+  throw invalid(
+    `caller is ${describeWithoutContent(caller)}, expected ${expected}; leave it out to call in the name of this client`,
+  );
 }

@@ -2,10 +2,16 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { OpError } from "../../errors.js";
-import { type EncodedRecord, type ExportPage, type ImportPage, type Operate, PAGE } from "../../objects/operations.js";
+import {
+  type CallShardOperation,
+  type EncodedRecord,
+  EXPORT_PAGE_LIMITS,
+  type ExportPage,
+  type ImportPage,
+} from "../../objects/operations.js";
 import { encodeValue } from "../../objects/value.js";
 import { PageWindow, ReadAhead } from "./page-window.js";
-import { pagesOfEach, pagesReadAhead } from "./successors.js";
+import { readShardPages, readShardPagesWithPrefetch } from "./successors.js";
 import { exportShards, importRecords } from "./transfer.js";
 
 /** Carries one page at a time, each in `pageMs`. */
@@ -92,8 +98,8 @@ test("shards that are read ahead give their pages and errors in the order of sha
     return list;
   };
   const shardIds = [2, 1, 4, 3, 7, 8];
-  const inOrder = await listOf(pagesOfEach(successors, shardIds, read));
-  assert.deepEqual(await listOf(pagesReadAhead(successors, shardIds, read, window)), inOrder);
+  const inOrder = await listOf(readShardPages(successors, shardIds, read));
+  assert.deepEqual(await listOf(readShardPagesWithPrefetch(successors, shardIds, read, window)), inOrder);
   assert.ok(seen.mostOpen > 1 && seen.mostOpen <= 4, `${seen.mostOpen} requests`);
 });
 
@@ -111,11 +117,11 @@ async function exportOver({ carry }: ReturnType<typeof lineOf>, objects = OBJECT
       page.push({ type: "note", key: `${at}`, state });
       size += state.length;
     }
-    await carry(bytesIn(page) / PAGE.bytes);
+    await carry(bytesIn(page) / EXPORT_PAGE_LIMITS.bytes);
     return page;
   };
   let count = 0;
-  for await (const { key } of exportShards(operate as Operate, [1, 2, 3, 4], "note")) {
+  for await (const { key } of exportShards(operate as CallShardOperation, [1, 2, 3, 4], "note")) {
     assert.equal(key, `${count++ % objects}`);
   }
   assert.equal(count, 4 * objects);
@@ -126,8 +132,8 @@ async function importOver({ carry }: ReturnType<typeof lineOf>): Promise<void> {
   const records = Array.from({ length: OBJECTS }, (_, at) => ({ type: "note", key: `${at}`, state: stateAt(at) }));
   const counts = await importRecords(records.values(), {
     shardOf: async (key) => Number(key) % 12,
-    write: (_, page) => carry(bytesIn(page) / PAGE.bytes).then(() => page.length),
-    operate: (async () => undefined) as Operate,
+    write: (_, page) => carry(bytesIn(page) / EXPORT_PAGE_LIMITS.bytes).then(() => page.length),
+    operate: (async () => undefined) as CallShardOperation,
   });
   assert.deepEqual(counts, { imported: OBJECTS, skipped: 0 });
 }
@@ -162,7 +168,11 @@ test("after a page of an import has failed, no further one is sent, and the erro
     throw new OpError("DL_ERR_TIMEOUT", "no answer", { outcome: "unknown" });
   };
   const records = Array.from({ length: 3_000 }, (_, at) => ({ type: "note", key: `${at}`, state: {} }));
-  const target = { shardOf: async (key: string) => 1 + (Number(key) % 3), write, operate: (async () => {}) as Operate };
+  const target = {
+    shardOf: async (key: string) => 1 + (Number(key) % 3),
+    write,
+    operate: (async () => {}) as CallShardOperation,
+  };
   await assert.rejects(
     importRecords(records.values(), target),
     /begins at record 1: .*; 254 objects were imported, and perhaps the 254 of this page and 254 of other pages$/,
@@ -183,7 +193,11 @@ test("an import sends no page while it looks for the record that a shard has ref
     if (records[0]?.key === "200") throw wrong;
   };
   const records = Array.from({ length: 2_000 }, (_, at) => ({ type: "note", key: `${at}`, state: {} }));
-  const target = { shardOf: async (key: string) => (Number(key) < 255 ? 1 : 2), write, operate: operate as Operate };
+  const target = {
+    shardOf: async (key: string) => (Number(key) < 255 ? 1 : 2),
+    write,
+    operate: operate as CallShardOperation,
+  };
   await assert.rejects(importRecords(records.values(), target), /record 201: .*; nothing was imported$/);
   assert.deepEqual(written, []);
 });

@@ -8,7 +8,7 @@ import { copyError, detailOf, isOpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { checkKey } from "../../objects/define.js";
 import type { ObjectRecord } from "../../objects/operations.js";
-import { shown } from "../../objects/order.js";
+import { describeWithoutContent } from "../../objects/order.js";
 
 export type RecordKind = "object" | "rows" | "timers";
 
@@ -46,7 +46,9 @@ export function kindOf(record: ObjectRecord): RecordKind {
   const { type, key, state, collection, rows, timers } = Object(record);
   checkKey(key);
   if (typeof type !== "string") {
-    throw invalid(`the type of ${JSON.stringify(key)} is ${shown(type)}, expected the name given to defineObject`);
+    throw invalid(
+      `the type of ${JSON.stringify(key)} is ${describeWithoutContent(type)}, expected the name given to defineObject`,
+    );
   }
   if (isGiven(collection) || isGiven(rows)) return "rows";
   return Array.isArray(timers) && !isGiven(state) ? "timers" : "object";
@@ -67,19 +69,19 @@ export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): strin
 }
 
 /** The error for separate records with a different number of rows or timers than the export wrote. */
-export function wrongCount(what: string, field: string, stated: number, found: number): Error {
+export function countMismatchError(what: string, field: string, stated: number, found: number): Error {
   const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
   return invalid(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
 }
 
 /** The error for rows or timers whose object has not appeared by the end of the import. */
-export function leftOver(kind: RecordKind, what: string, place: string, hasCome: boolean): Error {
+export function orphanedRecordsError(kind: RecordKind, what: string, place: string, hasCome: boolean): Error {
   const hint = hasCome ? ": move them before the record with its state" : "";
   return invalid(`${place}: there are ${kind} of ${what}, but no record with its state after them${hint}`);
 }
 
 /** Prefixes the detail of an error with the record's location. */
-export function reworded(error: unknown, place: string): unknown {
+export function withRecordLocation(error: unknown, place: string): unknown {
   if (!isOpError(error)) return error;
   const detail = detailOf(error);
   return copyError(error, { detail: detail === "" ? place : `${place}: ${detail}` });

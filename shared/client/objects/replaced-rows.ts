@@ -1,5 +1,10 @@
 /** Finds the rows, effects and awaited replies that an import with `replace` would delete. */
-import { EFFECTS, type EncodedRecord, type Operate, REPLIES } from "../../objects/operations.js";
+import {
+  type CallShardOperation,
+  EFFECT_COUNT_KEY,
+  type EncodedRecord,
+  REPLY_COUNT_KEY,
+} from "../../objects/operations.js";
 import { isConditional } from "../../objects/revision.js";
 import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
@@ -17,8 +22,12 @@ export interface Replacement {
  * Resolves to one item for each record: a warning if the record would drop unfinished effects or awaited replies, or
  * would empty a collection, and otherwise undefined.
  */
-export async function lossesOf(
-  operators: { readonly operate: Operate; readonly operateOnce?: Operate; readonly keepWork: boolean },
+export async function findDataLossWarnings(
+  operators: {
+    readonly operate: CallShardOperation;
+    readonly operateOnce?: CallShardOperation;
+    readonly keepWork: boolean;
+  },
   shardId: ShardId,
   replacements: readonly Replacement[],
 ): Promise<(string | undefined)[]> {
@@ -26,14 +35,17 @@ export async function lossesOf(
   const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
   const sizes = await operateOnce(shardId, "sizes", { objects, withEffects: true, withReplies: true });
   return replacements.map(({ record, covered }, at) => {
-    const kept = operators.keepWork && isConditional(record) ? [...covered, EFFECTS, REPLIES] : covered;
+    const kept =
+      operators.keepWork && isConditional(record) ? [...covered, EFFECT_COUNT_KEY, REPLY_COUNT_KEY] : covered;
     const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !kept.includes(name));
     if (lost.length === 0) return undefined;
     const rows = lost
-      .flatMap(([name, size]) => (name === EFFECTS || name === REPLIES ? [] : `${size} rows of ${name}`))
+      .flatMap(([name, size]) =>
+        name === EFFECT_COUNT_KEY || name === REPLY_COUNT_KEY ? [] : `${size} rows of ${name}`,
+      )
       .join(" and ");
-    const effects = new Map(lost).get(EFFECTS);
-    const replies = new Map(lost).get(REPLIES);
+    const effects = new Map(lost).get(EFFECT_COUNT_KEY);
+    const replies = new Map(lost).get(REPLY_COUNT_KEY);
     const losses = [
       rows && `deletes its ${rows}, because the import has none for them`,
       effects && `gives up its ${effects} unfinished effects, which may have happened: neither done nor failed runs`,

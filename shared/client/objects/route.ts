@@ -1,12 +1,12 @@
 import type { Message } from "../../objects/message.js";
-import { BROWSER_MARK, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
+import { BROWSER_TYPE_PREFIX, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { CallerRoute } from "../../web/gateway/route.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
 import type { CallIds } from "./call-ids.js";
-import { type DataRoute, follower } from "./data-calls.js";
+import { createFollowTransport, type DataRoute } from "./data-calls.js";
 
 /** In whose name calls are sent, and what the hosts demand of them. */
 interface Sender {
@@ -14,7 +14,7 @@ interface Sender {
   readonly caller?: string | undefined;
   readonly needsSchema?: true;
   /** A prefix for the object type of each call, which tells hosts that a web server calls on behalf of a user. */
-  readonly mark?: typeof BROWSER_MARK;
+  readonly mark?: typeof BROWSER_TYPE_PREFIX;
   readonly isFromServer?: true;
 }
 
@@ -121,18 +121,18 @@ export interface BrowserLinks {
 
 /**
  * Returns a route that calls the hosts in the name of a browser's user. The object type of every call and watch is
- * prefixed with `BROWSER_MARK`. A host of version 0.2 would ignore the named caller and run the call with the web
- * server's permissions, but it rejects the prefixed type as unknown.
+ * prefixed with `BROWSER_TYPE_PREFIX`. A host of version 0.2 would ignore the named caller and run the call with the
+ * web server's permissions, but it rejects the prefixed type as unknown.
  */
-export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
-  const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK });
+export function createBrowserUserRoute(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
+  const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_TYPE_PREFIX });
   return {
     call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit),
-    ...follower(route, shardOf),
+    ...createFollowTransport(route, shardOf),
   };
 }
 
 /** Returns the route for `object(type, key, { caller })`, with which server code calls in the name of a user. */
-export function routeFor(caller: string, shards: Shards, timeoutMs: number): Route {
-  return new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK, isFromServer: true });
+export function createServerCallerRoute(caller: string, shards: Shards, timeoutMs: number): Route {
+  return new Route(shards, timeoutMs, { caller, mark: BROWSER_TYPE_PREFIX, isFromServer: true });
 }

@@ -7,23 +7,23 @@
 import { isOpError, OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
-import { countOf, optionsOf, type Row } from "../../objects/collection.js";
+import { checkOptionsObject, checkWholeNumber, type Row } from "../../objects/collection.js";
 import {
+  type CallShardOperation,
   type EncodedCollection,
   type EncodedRecord,
   type EncodedRow,
+  EXPORT_PAGE_LIMITS,
   type ObjectRecord,
-  type Operate,
-  PAGE,
   sizeOfRow,
 } from "../../objects/operations.js";
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
 import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js";
-import { levelNeeded } from "../../types/features.js";
+import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { PageWindow, ReadAhead } from "./page-window.js";
-import { isGiven, leftOver, nameOf, type Warn, wrongCount } from "./record-kinds.js";
+import { countMismatchError, isGiven, nameOf, orphanedRecordsError, type Warn } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
 /**
@@ -48,8 +48,8 @@ const PART_PAGES_MAX = 10;
  * record states how many timers and rows were actually exported before it, because the object may change while it is
  * read.
  */
-export async function* recordsOf(
-  operate: Operate,
+export async function* exportObjectRecords(
+  operate: CallShardOperation,
   shardId: ShardId,
   record: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
@@ -97,7 +97,7 @@ async function* readRows(read: (after: RowKey | undefined) => Promise<readonly E
   for (let after = rows.at(-1)?.[0]; after !== undefined; after = rows.at(-1)?.[0]) {
     for (const row of rows) {
       bytes += sizeOfRow(row);
-      if (page.push(row) < PAGE.rows && bytes < PAGE.bytes) continue;
+      if (page.push(row) < EXPORT_PAGE_LIMITS.rows && bytes < EXPORT_PAGE_LIMITS.bytes) continue;
       yield page;
       [page, bytes] = [[], 0];
     }
@@ -153,7 +153,7 @@ interface Acceptance {
  * they fill the transfer window or exceed the memory limit.
  */
 export class RowImport {
-  readonly #operate: Operate;
+  readonly #operate: CallShardOperation;
   readonly #writes: boolean;
   readonly #warn: Warn;
   /** The rows whose object's record has not been read yet, by object and then by collection. */
@@ -170,7 +170,7 @@ export class RowImport {
   /** The versions of rows that a shard has accepted for a type. */
   readonly #versions = new Set<string>();
 
-  constructor(operate: Operate, writes: boolean, warn: Warn) {
+  constructor(operate: CallShardOperation, writes: boolean, warn: Warn) {
     this.#operate = operate;
     this.#writes = writes;
     this.#warn = warn;
@@ -187,7 +187,7 @@ export class RowImport {
     if (!isStorable) throw refusal;
     const gathered = this.#gathered(target, collection, place);
     await this.#add(gathered, rows === null ? [] : rows);
-    if (gathered.bytes >= this.#window.size * PAGE.bytes) await this.#stage(gathered);
+    if (gathered.bytes >= this.#window.size * EXPORT_PAGE_LIMITS.bytes) await this.#stage(gathered);
     while (this.#heldBytes > HELD_BYTES_MAX) {
       const oldest: Gathered[] = [];
       for (const held of this.#held) if (oldest.push(held) === CONCURRENT_STAGES) break;
@@ -210,8 +210,8 @@ export class RowImport {
     const collections: EncodedCollection[] = [];
     let [bytes, checksum] = [0, 0];
     for (const name of new Set([...given.keys(), ...separate.map((gathered) => gathered.name)])) {
-      const fields = optionsOf(given.get(name) ?? {}, `${name} of ${what}`, ["last", "rows"]);
-      const last = countOf(fields["last"] ?? 0, `last of ${name} of ${what}`);
+      const fields = checkOptionsObject(given.get(name) ?? {}, `${name} of ${what}`, ["last", "rows"]);
+      const last = checkWholeNumber(fields["last"] ?? 0, `last of ${name} of ${what}`);
       const gathered = this.#gathered(target, name, place);
       await this.#add(gathered, fields["rows"] ?? []);
       const { refusal, isStorable } = await this.#acceptance(target, name);
@@ -224,7 +224,7 @@ export class RowImport {
         const effect = "its rows are stored, but commands see them only if the definition names it again";
         this.#warn(gathered.place, `${target.type} has no collection ${JSON.stringify(name)}: ${effect}`);
       }
-      if (bytes + gathered.bytes > PAGE.bytes) await this.#stage(gathered);
+      if (bytes + gathered.bytes > EXPORT_PAGE_LIMITS.bytes) await this.#stage(gathered);
       bytes += gathered.bytes;
       checksum = (checksum + checksumOf(name, `${last} ${gathered.checksum}`)) | 0;
       if (hasRows) covered.push(name);
@@ -239,7 +239,7 @@ export class RowImport {
   /** Throws if rows are left whose object has not come after them. */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, collections] of this.#ahead) {
-      for (const { place } of collections.values()) throw leftOver("rows", what, place, hasCome(what));
+      for (const { place } of collections.values()) throw orphanedRecordsError("rows", what, place, hasCome(what));
     }
   }
 
@@ -282,7 +282,7 @@ export class RowImport {
     if (this.#versions.has(kind)) return;
     const nothing = { id: "", part: 0, rows: [], isRetired: true as const };
     if ((await this.#operate(shardId, "stage", { type, collection, rowVersion, ...nothing })) !== true) {
-      throw new OpError("DL_ERR_VERSION", levelNeeded(`a row of ${collection} with a version`, "rowVersions"));
+      throw new OpError("DL_ERR_VERSION", levelNeededMessage(`a row of ${collection} with a version`, "rowVersions"));
     }
     this.#versions.add(kind);
   }
@@ -325,7 +325,7 @@ export class RowImport {
       // the rows (import-route.ts).
       const staged = { type, key, collection, id, part, rows, isRetired: true as const };
       // Count only whole pages, because a small request says nothing about the bandwidth.
-      await this.#window.carry(Math.floor(bytes / PAGE.bytes), this.#operate(shardId, "stage", staged));
+      await this.#window.carry(Math.floor(bytes / EXPORT_PAGE_LIMITS.bytes), this.#operate(shardId, "stage", staged));
       gathered.staged.parts += 1;
     }
   }
@@ -340,9 +340,9 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
   const stated = new Map(Object.entries(separateRows).filter(([, count]) => isGiven(count)));
   const found = new Map(separate.map(({ name, keys }) => [name, keys.size]));
   for (const name of new Set([...stated.keys(), ...found.keys()])) {
-    const count = countOf(stated.get(name) ?? 0, `separateRows of ${name} of ${what}`);
+    const count = checkWholeNumber(stated.get(name) ?? 0, `separateRows of ${name} of ${what}`);
     const size = found.get(name) ?? 0;
-    if (count !== size) throw wrongCount(`rows of ${name} of ${what}`, "separateRows", count, size);
+    if (count !== size) throw countMismatchError(`rows of ${name} of ${what}`, "separateRows", count, size);
   }
   return [...stated.keys()];
 }
@@ -356,7 +356,7 @@ function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
   let bytes = 0;
   for (const [at, row] of rows.entries()) {
     bytes += sizeOfRow(row);
-    if (bytes < (window.size + 1) * PAGE.bytes && at < rows.length - 1) continue;
+    if (bytes < (window.size + 1) * EXPORT_PAGE_LIMITS.bytes && at < rows.length - 1) continue;
     yield { rows: rows.slice(start, at + 1), bytes };
     start = at + 1;
     bytes = 0;
@@ -367,7 +367,7 @@ function encodeRows(rows: unknown, what: string): EncodedRow[] {
   if (!Array.isArray(rows)) throw invalid(`the rows of ${what} must be a list, such as [{ key, value }, …]`);
   const keys = new Set<string>();
   return Array.from(rows, (row) => {
-    const { key, value, version } = optionsOf(row, `a row of ${what}`, ["key", "value", "version"]);
+    const { key, value, version } = checkOptionsObject(row, `a row of ${what}`, ["key", "value", "version"]);
     const encoded = encodeRowKey(key, `a key of ${what}`);
     const place = `row ${JSON.stringify(key)} of ${what}`;
     if (keys.size === keys.add(encoded).size) throw invalid(`${place} occurs twice`);
@@ -375,7 +375,7 @@ function encodeRows(rows: unknown, what: string): EncodedRow[] {
     const bytes = encodeWith(value, place, EXACT);
     if (bytes.length <= LIMITS.objectRowBytesMax) {
       return isGiven(version)
-        ? [key as RowKey, bytes, countOf(version, `the version of ${place}`)]
+        ? [key as RowKey, bytes, checkWholeNumber(version, `the version of ${place}`)]
         : [key as RowKey, bytes];
     }
     throw new OpError(

@@ -9,13 +9,13 @@
 import type { ChangesPage, ChangesRequest } from "../../objects/changes.js";
 import {
   type BacklogAnswer,
+  BacklogDeduplicator,
+  type BacklogItem,
   type BacklogPart,
   type BacklogRequest,
   FEED_PAGE_BYTES,
   FEED_PAGE_SCALE_MAX,
-  LatestItems,
   type LogRange,
-  type PendingItem,
 } from "../../objects/feed-backlog.js";
 import type { EncodedChange } from "../../objects/operations.js";
 
@@ -47,7 +47,7 @@ export class ShardFeed {
   async read(from: Uint8Array | undefined, backlogBytesMax: number): Promise<SizedPage> {
     let position = from;
     if (this.#unread !== undefined) {
-      const latest = new LatestItems();
+      const latest = new BacklogDeduplicator();
       let end = this.#unread.from;
       // The range is fixed, so an object that changes constantly cannot postpone its own delivery.
       while (end < this.#unread.to && latest.bytes < backlogBytesMax) {
@@ -86,7 +86,7 @@ function isMostlyStates({ changes, bytes }: SizedPage): boolean {
 }
 
 interface Entry {
-  item: PendingItem;
+  item: BacklogItem;
   /** The next item of the same object. Only set after `groupByObject`. */
   next: Entry | undefined;
 }
@@ -99,7 +99,7 @@ class Backlog {
   #partItems = PART.itemsMax;
   #isGrouped = false;
 
-  constructor(items: readonly PendingItem[], end: number) {
+  constructor(items: readonly BacklogItem[], end: number) {
     this.#entries = new Set(items.map((item) => ({ item, next: undefined })));
     this.#end = end;
   }

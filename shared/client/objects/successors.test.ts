@@ -6,7 +6,7 @@ import { generator } from "../../../test/kit/linearizability/generate.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
 import { OpError } from "../../errors.js";
-import { findIn } from "../../objects/find.js";
+import { findAcrossShards } from "../../objects/find.js";
 import { OPERATIONS } from "../../objects/operations.js";
 import { encodeIndexValue } from "../../objects/order.js";
 import type { ObjectCall } from "../../objects/port.js";
@@ -14,9 +14,9 @@ import { encodeValue } from "../../objects/value.js";
 import { RegistryTable } from "../../registry/index.js";
 import type { ShardRegistry } from "../index.js";
 import { SlotMap } from "../shards/slot-map.js";
-import { finders } from "./data-calls.js";
+import { createShardFinders } from "./data-calls.js";
 import { writePage } from "./import-route.js";
-import { pagesOfEach } from "./successors.js";
+import { readShardPages } from "./successors.js";
 
 const KEYS = Array.from({ length: 600 }, (_, i) => `key ${i}`).sort();
 const SEEDS = 12;
@@ -121,7 +121,7 @@ test("a listing has each key once, wherever its shards are split", async (t) => 
       const page = later.slice(0, 50);
       return { page, next: page.at(-1) };
     };
-    const pages = await all(pagesOfEach(keyspace.successors, await keyspace.shards(), read));
+    const pages = await all(readShardPages(keyspace.successors, await keyspace.shards(), read));
     assert.deepEqual(pages.flat().sort(), KEYS, `seed ${seed}`);
     assert.ok(keyspace.ranges.size > 1);
   }
@@ -142,9 +142,13 @@ test("find keeps its order, without gap or repeat, wherever its shards are split
       const found = page.map((place) => ({ place }));
       return { value: encodeValue({ found, isLast: page.length === within.length }, "page"), index: 0 };
     };
-    const shards = finders({ call, watch: () => assert.fail() }, await keyspace.shards(), keyspace.successors);
+    const shards = createShardFinders(
+      { call, watch: () => assert.fail() },
+      await keyspace.shards(),
+      keyspace.successors,
+    );
     const reverse = seed % 2 === 0;
-    const hits = await all(findIn(shards, { type: "a", index: "b" }, { reverse }));
+    const hits = await all(findAcrossShards(shards, { type: "a", index: "b" }, { reverse }));
     const keys = hits.map(({ key }) => key);
     assert.deepEqual(keys, reverse ? inOrder.toReversed() : inOrder, `seed ${seed}`);
     assert.ok(keyspace.ranges.size > 1);

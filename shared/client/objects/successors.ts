@@ -11,25 +11,25 @@ import type { PageWindow } from "./page-window.js";
  * Handles the error of a request to a shard. If the shard was split, it resolves to the shards that now have its slots,
  * in the order of the slots. Otherwise it rejects with that error.
  */
-export type Successors = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
+export type FindSplitSuccessors = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
 
-/** The `Successors` function for shards that are never split. It always rethrows the error. */
-export const NO_SUCCESSORS: Successors = (_, error) => Promise.reject(error);
+/** The `FindSplitSuccessors` function for shards that are never split. It always rethrows the error. */
+export const NO_SUCCESSORS: FindSplitSuccessors = (_, error) => Promise.reject(error);
 
 export function wasSplit(error: unknown): boolean {
   return hasReason(error, "wasSplit");
 }
 
 /** Asks all these shards concurrently, and the successors instead of a shard that was split. */
-export async function askEach<T>(
-  successors: Successors,
+export async function askEachShard<T>(
+  successors: FindSplitSuccessors,
   shardIds: readonly ShardId[],
   ask: (shardId: ShardId) => Promise<T>,
 ): Promise<T[]> {
   const askOne = (shardId: ShardId): Promise<T[]> =>
     ask(shardId).then(
       (answer) => [answer],
-      async (error: unknown) => await askEach(successors, await successors(shardId, error), ask),
+      async (error: unknown) => await askEachShard(successors, await successors(shardId, error), ask),
     );
   return (await Promise.all(shardIds.map(askOne))).flat();
 }
@@ -44,8 +44,8 @@ export interface Paged<Page, Position> {
  * Yields all pages of each shard, one shard after the other, starting at the position `first` in each shard. If a shard
  * is split, it continues with the successors.
  */
-export async function* pagesOfEach<Page, Position>(
-  successors: Successors,
+export async function* readShardPages<Page, Position>(
+  successors: FindSplitSuccessors,
   shardIds: readonly ShardId[],
   read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
   first?: Position,
@@ -57,7 +57,7 @@ export async function* pagesOfEach<Page, Position>(
       try {
         paged = await read(shardId, from);
       } catch (error) {
-        yield* pagesOfEach(successors, await successors(shardId, error), read, from);
+        yield* readShardPages(successors, await successors(shardId, error), read, from);
         break;
       }
       yield paged.page;
@@ -70,26 +70,26 @@ export async function* pagesOfEach<Page, Position>(
  * The number of shards that are read concurrently, and the number of answers that are prefetched for each shard. The
  * last answer of most shards is empty.
  */
-export const SHARDS_AHEAD = 4;
+export const PREFETCHED_SHARDS = 4;
 const ANSWERS_AHEAD = 2;
 
 /**
- * Yields the same pages as `pagesOfEach`, in the same order, but prefetches the next pages of the current shard and of
- * the following shards. With a window of one page it prefetches nothing. The error of a prefetched page is thrown only
- * when the reader reaches that page.
+ * Yields the same pages as `readShardPages`, in the same order, but prefetches the next pages of the current shard and
+ * of the following shards. With a window of one page it prefetches nothing. The error of a prefetched page is thrown
+ * only when the reader reaches that page.
  */
-export async function* pagesReadAhead<Page, Position>(
-  successors: Successors,
+export async function* readShardPagesWithPrefetch<Page, Position>(
+  successors: FindSplitSuccessors,
   shardIds: readonly ShardId[],
   read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
   window: PageWindow,
 ): AsyncGenerator<Page> {
   const shards = shardIds.map((shardId) => ({
-    pages: pagesOfEach(successors, [shardId], read),
+    pages: readShardPages(successors, [shardId], read),
     asked: [] as Promise<IteratorResult<Page>>[],
   }));
   while (shards.length > 0) {
-    for (const { pages, asked } of shards.slice(0, Math.min(SHARDS_AHEAD, window.size))) {
+    for (const { pages, asked } of shards.slice(0, Math.min(PREFETCHED_SHARDS, window.size))) {
       // A generator queues the calls of `next`, so a shard has one request at a time.
       while (asked.length < Math.min(ANSWERS_AHEAD, window.size)) asked.push(pages.next());
       for (const answer of asked) answer.catch(() => {});

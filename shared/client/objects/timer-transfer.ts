@@ -4,23 +4,23 @@
  */
 import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
-import { countOf, optionsOf } from "../../objects/collection.js";
+import { checkOptionsObject, checkWholeNumber } from "../../objects/collection.js";
 import { TIME_MAX_MS } from "../../objects/define.js";
 import {
+  type CallShardOperation,
   type EncodedRecord,
   type EncodedTimer,
+  EXPORT_PAGE_LIMITS,
   type ObjectRecord,
   type ObjectTimer,
-  type Operate,
-  PAGE,
   sizeOfTimer,
   type TimerPage,
 } from "../../objects/operations.js";
-import { shown } from "../../objects/order.js";
+import { describeWithoutContent } from "../../objects/order.js";
 import { decodeValue, encodeValue, holdsDate } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf } from "./fingerprints.js";
-import { isGiven, leftOver, nameOf, wrongCount } from "./record-kinds.js";
+import { countMismatchError, isGiven, nameOf, orphanedRecordsError } from "./record-kinds.js";
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
 
@@ -35,7 +35,7 @@ export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectR
 
 /** Yields separate export records for the timers of an object that did not fit into the object's record. */
 export async function* timerRecords(
-  operate: Operate,
+  operate: CallShardOperation,
   shardId: ShardId,
   { type, key, timers = [], hasMoreTimers }: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
@@ -55,13 +55,13 @@ export interface ImportedTimers {
 
 /** Collects and checks the timers during one pass over the records of an import. */
 export class TimerImport {
-  readonly #operate: Operate;
+  readonly #operate: CallShardOperation;
   /** Timers that wait for their object, with the location of the first one in the input. */
   readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
   /** The kinds of timers (by shard, type, version and command) that a shard has already checked and accepted. */
   readonly #accepted = new Set<string>();
 
-  constructor(operate: Operate) {
+  constructor(operate: CallShardOperation) {
     this.#operate = operate;
   }
 
@@ -83,8 +83,9 @@ export class TimerImport {
     }
     const what = nameOf(record);
     const separate = this.#ahead.get(what)?.timers ?? [];
-    const stated = countOf(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
-    if (stated !== separate.length) throw wrongCount(`timers of ${what}`, "separateTimers", stated, separate.length);
+    const stated = checkWholeNumber(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
+    if (stated !== separate.length)
+      throw countMismatchError(`timers of ${what}`, "separateTimers", stated, separate.length);
     const timers = separate.concat(encodeTimers(record));
     this.#ahead.delete(what);
     let checksum = 0;
@@ -98,7 +99,7 @@ export class TimerImport {
       const check = { type: record.type, timers: [timer] };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);
-      if (bytes >= PAGE.bytes) {
+      if (bytes >= EXPORT_PAGE_LIMITS.bytes) {
         pages.push([]);
         bytes = 0;
       }
@@ -111,7 +112,7 @@ export class TimerImport {
 
   /** Throws if timers are left whose object has not come. */
   end(hasCome: (what: string) => boolean): void {
-    for (const [what, { place }] of this.#ahead) throw leftOver("timers", what, place, hasCome(what));
+    for (const [what, { place }] of this.#ahead) throw orphanedRecordsError("timers", what, place, hasCome(what));
   }
 }
 
@@ -133,11 +134,13 @@ function encodeTimers(record: ObjectRecord): EncodedTimer[] {
 }
 
 function encodeTimer(timer: unknown, what: string): EncodedTimer {
-  const { name, time, command, args: given, version, seed } = optionsOf(timer, what, TIMER_FIELDS);
+  const { name, time, command, args: given, version, seed } = checkOptionsObject(timer, what, TIMER_FIELDS);
   const args = given ?? [];
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name !== "string" || name === "" || name.length > charsMax || !name.isWellFormed()) {
-    throw invalid(`the name of ${what} is ${shown(name)}, expected a string of 1 to ${charsMax} characters`);
+    throw invalid(
+      `the name of ${what} is ${describeWithoutContent(name)}, expected a string of 1 to ${charsMax} characters`,
+    );
   }
   if (typeof command !== "string" || !Array.isArray(args)) throw invalid(`${what} needs a command, and a list as args`);
   const bytes = encodeValue(args, `the arguments of ${what}`);
@@ -149,24 +152,30 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
     time: timeOf(time, `the time of ${what}`),
     command,
     args: bytes,
-    ...checkProvenance(version, seed, what),
+    ...checkVersionAndSeed(version, seed, what),
   };
 }
 
 /** The version and seed of a timer or alarm, as far as they are given. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkProvenance(version: unknown, seed: unknown, what: string): Pick<ObjectTimer, "version" | "seed"> {
+export function checkVersionAndSeed(
+  version: unknown,
+  seed: unknown,
+  what: string,
+): Pick<ObjectTimer, "version" | "seed"> {
   const provenance: { version?: number; seed?: string } = {};
   if (typeof version === "number" && Number.isSafeInteger(version) && version >= 1) provenance.version = version;
   else if (isGiven(version))
-    throw invalid(`the version of ${what} is ${shown(version)}, expected a whole number from 1`);
+    throw invalid(`the version of ${what} is ${describeWithoutContent(version)}, expected a whole number from 1`);
   if (typeof seed === "string" && seed.length <= LIMITS.objectSeedCharsMax && seed.isWellFormed())
     provenance.seed = seed;
   else if (isGiven(seed))
-    throw invalid(`the seed of ${what} is ${shown(seed)}, expected the string that the export wrote, or none`);
+    throw invalid(
+      `the seed of ${what} is ${describeWithoutContent(seed)}, expected the string that the export wrote, or none`,
+    );
   return provenance;
 }
 
 function timeOf(time: unknown, what: string): number {
   if (typeof time === "number" && time <= TIME_MAX_MS) return Math.max(0, Math.ceil(time));
-  throw invalid(`${what} is ${shown(time)}, expected a number of milliseconds since 1970`);
+  throw invalid(`${what} is ${describeWithoutContent(time)}, expected a number of milliseconds since 1970`);
 }

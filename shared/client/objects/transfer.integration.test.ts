@@ -1,14 +1,14 @@
 /** What an import refuses, what it warns of, and what it costs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readStoredWork, spooledObjects } from "../../../nodehost/objects/admin/backup.js";
+import { readSnapshotInventory, spooledObjects } from "../../../nodehost/objects/admin/backup.js";
 import { RowSpool } from "../../../nodehost/objects/admin/row-spool.js";
 import { collection, defineObject, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { all } from "../../../test/kit/data-model.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { isOpError } from "../../errors.js";
-import type { ObjectRecord, Operate } from "../../objects/operations.js";
+import type { CallShardOperation, ObjectRecord } from "../../objects/operations.js";
 import { Fingerprints } from "./fingerprints.js";
 import { exportShard, type ImportOptions, importRecords } from "./transfer.js";
 
@@ -40,7 +40,7 @@ function open(definition: ObjectDefinition = Room) {
   const warnings: string[] = [];
   let last: Promise<unknown> = Promise.resolve();
   // Virtual time runs for one call at a time.
-  const operate: Operate = (shardId, name, argument) => {
+  const operate: CallShardOperation = (shardId, name, argument) => {
     const result = last.then(() => shards.operate(shardId, name, argument));
     last = result.catch(() => {});
     return result;
@@ -63,7 +63,7 @@ async function fromBackup(shards: ObjectShards, memoryBytes?: number): Promise<O
   async function* payload(): AsyncGenerator<Uint8Array> {
     yield* chunks;
   }
-  return (await all(spooledObjects(payload, await readStoredWork(payload()), new RowSpool(memoryBytes)))).flat();
+  return (await all(spooledObjects(payload, await readSnapshotInventory(payload()), new RowSpool(memoryBytes)))).flat();
 }
 
 test("an export that has lost, gained or moved a line is refused, and the object stays", async () => {

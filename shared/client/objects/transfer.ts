@@ -3,36 +3,36 @@
 import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
-import { warnProcess } from "../../objects/call-warnings.js";
+import { emitProcessWarning } from "../../objects/call-warnings.js";
 import { TIME_MAX_MS } from "../../objects/define.js";
 import type { ImportMode, PageResult } from "../../objects/imports.js";
 import {
+  type CallShardOperation,
   type EncodedRecord,
   type EncodedTimer,
+  EXPORT_PAGE_LIMITS,
   EXPORT_PAGES_MAX,
   type ObjectRecord,
   type ObjectShardStatus,
-  type Operate,
-  PAGE,
-  sizeOfParts,
+  sizeOfRowsAndTimers,
 } from "../../objects/operations.js";
-import { shown } from "../../objects/order.js";
+import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, isConditional } from "../../objects/revision.js";
 import { checkTree, EXACT, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
-import { levelNeeded } from "../../types/features.js";
+import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
-import { ImportHold, type ImportKeyspace, type ObjectName } from "./import-hold.js";
+import { type ImportKeyspace, ImportTimerSuspension, type ObjectName } from "./import-hold.js";
 import { ImportReport } from "./import-report.js";
 import { PageWindow } from "./page-window.js";
-import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
-import { lossesOf, type Replacement } from "./replaced-rows.js";
-import { RowImport, recordsOf } from "./row-transfer.js";
-import { NO_SUCCESSORS, pagesReadAhead, SHARDS_AHEAD } from "./successors.js";
-import { checkProvenance, TimerImport } from "./timer-transfer.js";
+import { ignoredFields, kindOf, nameOf, type Warn, withRecordLocation } from "./record-kinds.js";
+import { findDataLossWarnings, type Replacement } from "./replaced-rows.js";
+import { exportObjectRecords, RowImport } from "./row-transfer.js";
+import { NO_SUCCESSORS, PREFETCHED_SHARDS, readShardPagesWithPrefetch } from "./successors.js";
+import { checkVersionAndSeed, TimerImport } from "./timer-transfer.js";
 
-export type { Operate };
+export type { CallShardOperation };
 
 /** An upper bound on the bytes that field names and numbers add to an encoded record. */
 const RECORD_BYTES = 64;
@@ -91,7 +91,7 @@ interface ExportPosition {
 }
 
 export async function* exportShards(
-  operate: Operate,
+  operate: CallShardOperation,
   shardIds: readonly ShardId[],
   only: string | undefined,
   successors = NO_SUCCESSORS,
@@ -107,19 +107,19 @@ export async function* exportShards(
     const next: ExportPosition = records.length > 0 ? { types, after: records.at(-1)?.key } : { types: others };
     return { page: { shardId, records }, next: next.types.length > 0 ? next : undefined };
   };
-  for await (const { shardId, records } of pagesReadAhead(successors, shardIds, read, window)) {
+  for await (const { shardId, records } of readShardPagesWithPrefetch(successors, shardIds, read, window)) {
     // A shard that is split meanwhile forwards the requests for the rows and timers of one object.
-    for (const record of records) yield* recordsOf(operate, shardId, record);
+    for (const record of records) yield* exportObjectRecords(operate, shardId, record);
   }
 }
 
 /** Adds revisions to the pages of an export. */
-export function withRevisions(operate: Operate): Operate {
+export function withRevisions(operate: CallShardOperation): CallShardOperation {
   return async (shardId, name, argument) => {
     if (name !== "export") return await operate(shardId, name, argument);
     const page = await operate(shardId, "export", { ...Object(argument), withRevisions: true });
     if (page.every(({ revision }) => revision !== undefined)) return page as never;
-    throw new OpError("DL_ERR_VERSION", levelNeeded("an export with revisions", "ifRevision"));
+    throw new OpError("DL_ERR_VERSION", levelNeededMessage("an export with revisions", "ifRevision"));
   };
 }
 
@@ -129,22 +129,28 @@ export function withRevisions(operate: Operate): Operate {
  * their number of records. A second window measures bytes, because fast pages of small objects do not show that the
  * network can transfer as many pages of large objects.
  */
-function recordReader(operate: Operate, window: PageWindow) {
+function recordReader(operate: CallShardOperation, window: PageWindow) {
   const byBytes = new PageWindow();
   const freeIn = ({ free }: PageWindow, least: number): number => Math.max(least, Math.min(free, EXPORT_PAGES_MAX));
   const weightOf = (records: readonly EncodedRecord[]): number =>
-    records.reduce((sum, record) => sum + record.state.length + sizeOfParts(record), 0) / PAGE.bytes;
+    records.reduce((sum, record) => sum + record.state.length + sizeOfRowsAndTimers(record), 0) /
+    EXPORT_PAGE_LIMITS.bytes;
   let heaviest = 0;
   const pagesIn = (records: readonly EncodedRecord[]): number => {
     heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
     // An answer has at least one object, however large. Unless the byte window fits several such objects, keep the
     // record window small, so that the shards are read one by one.
-    return byBytes.size < SHARDS_AHEAD * heaviest ? 1 / SHARDS_AHEAD : Math.max(1, records.length / PAGE.records);
+    return byBytes.size < PREFETCHED_SHARDS * heaviest
+      ? 1 / PREFETCHED_SHARDS
+      : Math.max(1, records.length / EXPORT_PAGE_LIMITS.records);
   };
   return (shardId: ShardId, type: string, after: string | undefined) => {
     // While the windows are full, a request that prefetches from a later shard asks only for a part of a page.
     const [pages, weight] = [freeIn(window, 1), freeIn(byBytes, 1 / 4)];
-    const limits = { records: Math.floor(pages * PAGE.records), bytes: Math.floor(weight * PAGE.bytes) };
+    const limits = {
+      records: Math.floor(pages * EXPORT_PAGE_LIMITS.records),
+      bytes: Math.floor(weight * EXPORT_PAGE_LIMITS.bytes),
+    };
     const page = { type, after, exact: true, withStamps: true, ...limits };
     const answer = byBytes.carry(weight, operate(shardId, "export", page), weightOf);
     return window.carry(pages, answer, pagesIn);
@@ -152,7 +158,7 @@ function recordReader(operate: Operate, window: PageWindow) {
 }
 
 export function exportShard(
-  operate: Operate,
+  operate: CallShardOperation,
   shardId: ShardId,
   only: string | undefined,
 ): AsyncGenerator<ObjectRecord> {
@@ -185,12 +191,14 @@ export async function importRecords(
   shards: ImportTarget,
   options: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const { dryRun = false, placeOf = (position) => `record ${position}`, onWarning = warnProcess } = options;
-  if (typeof onWarning !== "function") throw invalid(`onWarning of import is ${shown(onWarning)}, expected a function`);
+  const { dryRun = false, placeOf = (position) => `record ${position}`, onWarning = emitProcessWarning } = options;
+  if (typeof onWarning !== "function")
+    throw invalid(`onWarning of import is ${describeWithoutContent(onWarning)}, expected a function`);
   const { keepWork = false, onSkipped } = options;
-  if (typeof keepWork !== "boolean") throw invalid(`keepWork of import is ${shown(keepWork)}, expected true or false`);
+  if (typeof keepWork !== "boolean")
+    throw invalid(`keepWork of import is ${describeWithoutContent(keepWork)}, expected true or false`);
   if (onSkipped !== undefined && typeof onSkipped !== "function") {
-    throw invalid(`onSkipped of import is ${shown(onSkipped)}, expected a function`);
+    throw invalid(`onSkipped of import is ${describeWithoutContent(onSkipped)}, expected a function`);
   }
   const parts = {
     ...shards,
@@ -209,9 +217,9 @@ export async function importRecords(
 export interface ImportTarget {
   readonly shardOf: (key: string) => Promise<ShardId>;
   readonly write: WritePage;
-  readonly operate: Operate;
+  readonly operate: CallShardOperation;
   /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
-  readonly operateOnce?: Operate;
+  readonly operateOnce?: CallShardOperation;
   /**
    * Access to all shards, for suspending the timers of imported objects (import-hold.ts). Without it, the import works
    * as it does below feature level 8, and gives no warning about that.
@@ -262,7 +270,7 @@ class Pass {
   #total = 0;
   readonly #report: ImportReport;
   /** Suspends imported timers until the import ends (import-hold.ts). Undefined until the first object is read. */
-  #hold: ImportHold | undefined;
+  #hold: ImportTimerSuspension | undefined;
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
   /**
@@ -300,7 +308,7 @@ class Pass {
         if (this.#hasFailed) await this.#awaitPages();
         position += 1;
         const place = this.#parts.placeOf(position);
-        const entry = await this.#read(given, place).catch((error) => Promise.reject(reworded(error, place)));
+        const entry = await this.#read(given, place).catch((error) => Promise.reject(withRecordLocation(error, place)));
         if (entry !== undefined && (this.#parts.writes || (await this.#needsHost(entry)))) await this.#add(entry);
       }
       this.#rows.end((what) => this.#objects.has(what));
@@ -339,7 +347,7 @@ class Pass {
     // Check for support again at the first object with timers. A deployment that has just been created may have raised
     // its feature level since the first object.
     const begins = this.#hold === undefined || (!this.#hold.isSupported && hasTimers && !this.#hasTimers);
-    this.#hold ??= new ImportHold(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
+    this.#hold ??= new ImportTimerSuspension(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
     if (begins) await this.#hold.begin(writes);
     this.#hasTimers ||= hasTimers;
     if (isCorrection) this.#corrected.add(nameOf(record), [0, 0]);
@@ -347,7 +355,7 @@ class Pass {
     if (keepWork && replace && !isCorrection)
       this.#warn(place, "only a record with ifRevision keeps its unfinished work");
     if (this.#hold.isSupported) return;
-    const needsLevel = (what: string): string => levelNeeded(what, "importRules");
+    const needsLevel = (what: string): string => levelNeededMessage(what, "importRules");
     if (keepWork) throw new OpError("DL_ERR_VERSION", needsLevel("keeping unfinished work"));
     if (hasTimers) this.#warn(place, needsLevel("timers may run before all objects are in place. Holding them back"));
     if (isCorrection) this.#warn(place, needsLevel("awaited replies are dropped. Keeping or naming them"));
@@ -417,7 +425,7 @@ class Pass {
       ...(first && { timers: first }),
       ...(later.length > 0 && { missingPages: later.length }),
     };
-    const stateBytes = state.length + (own.exact?.length ?? 0) + sizeOfParts(record);
+    const stateBytes = state.length + (own.exact?.length ?? 0) + sizeOfRowsAndTimers(record);
     return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
   }
 
@@ -467,7 +475,7 @@ class Pass {
     try {
       const knowsRevisions = await operateOnce(shardId, "checkImport", { records, replace: false });
       if (knowsRevisions !== true && records.some(isConditional)) {
-        throw new OpError("DL_ERR_VERSION", levelNeeded("ifRevision", "ifRevision"));
+        throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
       }
     } catch (error) {
       // Whatever the outcome of the call, it has written nothing.
@@ -487,7 +495,10 @@ class Pass {
     if (this.#hold?.isWritten === true && !isConditional(entry.record)) return this.#report.addSkipped(entry.record);
     const isAlone = entry.later.length > 0 || isConditional(entry.record);
     const open = this.#pages.get(shardId);
-    if (open !== undefined && (isAlone || open.entries.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
+    if (
+      open !== undefined &&
+      (isAlone || open.entries.length === EXPORT_PAGE_LIMITS.records || open.bytes + bytes > EXPORT_PAGE_LIMITS.bytes)
+    ) {
       await this.#flush(shardId);
     }
     const page = this.#pages.get(shardId) ?? { entries: [], bytes: 0 };
@@ -517,7 +528,7 @@ class Pass {
     await this.#writing.get(shardId);
     while (this.#writing.size > 0 && this.#window.free < pagesOf(all)) await Promise.race(this.#writing.values());
     const losses = (await this.#mayHaveLosses(shardId, all[0]?.record))
-      ? await lossesOf(this.#parts, shardId, all)
+      ? await findDataLossWarnings(this.#parts, shardId, all)
       : [];
     const entries = all.filter((entry, at) => {
       const loss = losses[at];
@@ -551,7 +562,7 @@ class Pass {
         await this.#parts
           .operate(shardId, "setTimers", { type: record.type, key: record.key, timers, missingPages })
           .catch((error) => {
-            throw reworded(error, `${first.place} is written, but lacks some of its timers`);
+            throw withRecordLocation(error, `${first.place} is written, but lacks some of its timers`);
           });
       }
     } catch (error) {
@@ -570,7 +581,7 @@ class Pass {
   #postpone(entry: Entry): boolean {
     if (!this.#parts.writes || this.#postponed.bytes > POSTPONED_BYTES_MAX) return false;
     this.#postponed.entries.push(entry);
-    this.#postponed.bytes += entry.bytes + ENTRY_BYTES + entry.later.length * PAGE.bytes;
+    this.#postponed.bytes += entry.bytes + ENTRY_BYTES + entry.later.length * EXPORT_PAGE_LIMITS.bytes;
     return true;
   }
 
@@ -584,7 +595,7 @@ class Pass {
     } catch (error) {
       this.#hasFailed = true;
       const wrong = isInvalid(error) ? await this.#firstRefused(entries) : undefined;
-      throw reworded(error, wrong?.place ?? `the page for shard ${shardId} that begins at ${place}`);
+      throw withRecordLocation(error, wrong?.place ?? `the page for shard ${shardId} that begins at ${place}`);
     }
   }
 
@@ -637,13 +648,15 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   }
   if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} must be a number`);
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
-    throw invalid(`wakeAt of ${what} is ${shown(wakeAt)}, expected a number of milliseconds since 1970`);
+    throw invalid(
+      `wakeAt of ${what} is ${describeWithoutContent(wakeAt)}, expected a number of milliseconds since 1970`,
+    );
   }
   // For `ifRevision`, null does not count as missing. jq produces null from an export without revisions, and `replace`
   // would then overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
-  const { version: wakeVersion, seed: wakeSeed } = checkProvenance(
+  const { version: wakeVersion, seed: wakeSeed } = checkVersionAndSeed(
     given.wakeVersion,
     given.wakeSeed,
     `the alarm of ${what}`,
@@ -660,7 +673,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
 }
 
 function pagesOf(entries: readonly Entry[]): number {
-  return entries.reduce((sum, { bytes }) => sum + bytes, 0) / PAGE.bytes;
+  return entries.reduce((sum, { bytes }) => sum + bytes, 0) / EXPORT_PAGE_LIMITS.bytes;
 }
 
 function isInvalid(error: unknown): boolean {

@@ -9,13 +9,13 @@ import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { Attempts, type Hosts } from "./attempts.js";
+import { type ClientHostState, RetryingCall } from "./attempts.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { QuickMethods } from "./quick-methods.js";
-import { Retries } from "./retries.js";
+import { RetryScheduler } from "./retries.js";
 import { SilentHosts } from "./silent-hosts.js";
 
-const HOSTS: Hosts = {
+const HOSTS: ClientHostState = {
   env: REAL_CLIENT_ENV,
   isClosed: () => false,
   epoch: () => 0,
@@ -28,7 +28,7 @@ const HOSTS: Hosts = {
   forget() {},
   quickMethods: new QuickMethods(),
   overloaded: new OverloadedShards(),
-  retries: new Retries(REAL_CLIENT_ENV),
+  retries: new RetryScheduler(REAL_CLIENT_ENV),
 };
 
 /** The time limits of the attempts of a call that fails with these errors, and then succeeds. */
@@ -38,7 +38,7 @@ async function limitsOf(errors: readonly OpError[], limitMs: number): Promise<nu
     const error = errors[limits.push(timeoutMs) - 1];
     if (error !== undefined) throw error;
   };
-  await new Attempts(HOSTS, 1, undefined, { call, again: () => true, limitMs }).run(100 * HANG_MS);
+  await new RetryingCall(HOSTS, 1, undefined, { call, again: () => true, limitMs }).run(100 * HANG_MS);
   return limits;
 }
 
@@ -54,7 +54,7 @@ test("a read that the client's own queue rejects tries each other replica once",
   const call = async ({ address }: HostClient): Promise<void> => {
     if (tried.push(address) <= 3) throw new BacklogError();
   };
-  const read = new Attempts(hosts, 1, undefined, { call, again: () => true, from: "random", share: 0.5 });
+  const read = new RetryingCall(hosts, 1, undefined, { call, again: () => true, from: "random", share: 0.5 });
   await assert.rejects(read.run(HANG_MS), BacklogError);
   assert.deepEqual(tried, ["a", "b", "c"]);
 });
@@ -65,7 +65,7 @@ test("a host's rejection for overload is retried until a call has failed that wa
   const attemptsOf = async (timeoutMs: number, rejections: number): Promise<number> => {
     let attempts = 0;
     const call = () => (attempts++ < rejections ? Promise.reject(error) : Promise.resolve());
-    await new Attempts(hosts, 1, undefined, { call, again: () => true }).run(timeoutMs).catch(() => {});
+    await new RetryingCall(hosts, 1, undefined, { call, again: () => true }).run(timeoutMs).catch(() => {});
     return attempts;
   };
   assert.equal(await attemptsOf(HANG_MS, 1), 2);
@@ -79,7 +79,7 @@ test("a replica is avoided after a timeout only if it had the time to answer", a
   for (const limitMs of [249, 250]) {
     const call = () => Promise.reject(new OpError("DL_ERR_TIMEOUT"));
     const hosts = { ...HOSTS, onTimeout: () => void avoided.push(limitMs) };
-    await assert.rejects(new Attempts(hosts, 1, undefined, { call, again: () => false, limitMs }).run(HANG_MS));
+    await assert.rejects(new RetryingCall(hosts, 1, undefined, { call, again: () => false, limitMs }).run(HANG_MS));
   }
   assert.deepEqual(avoided, [250]);
 });
@@ -91,7 +91,7 @@ test("the full disk of a leader is the error of a call, even if a follower answe
     await sleep(60);
     throw new OpError("DL_ERR_NOT_LEADER");
   };
-  const attempts = new Attempts(hosts, 1, undefined, { call, again: canRetryOnAnotherHost });
+  const attempts = new RetryingCall(hosts, 1, undefined, { call, again: canRetryOnAnotherHost });
   await assert.rejects(attempts.run(50), { code: "DL_ERR_DISK_FULL" });
 });
 
@@ -110,7 +110,7 @@ test("a call to an unreachable host is offered to each other host until one can 
   };
   const known = { ...HOSTS, of: () => hosts, forwarders: () => hosts };
   assert.equal(
-    await new Attempts(known, 2, undefined, { call, forward, again: canRetryOnAnotherHost }).run(HANG_MS),
+    await new RetryingCall(known, 2, undefined, { call, forward, again: canRetryOnAnotherHost }).run(HANG_MS),
     "done",
   );
   assert.deepEqual(tried, ["old to a", "new to a"]);
@@ -128,7 +128,7 @@ test("after one silent host, a command goes only to a host that has answered a p
       : undefined;
   const silent = new SilentHosts();
   const sent: string[] = [];
-  await new Attempts({ ...HOSTS, of: () => hosts, silenceOf }, 1, undefined, {
+  await new RetryingCall({ ...HOSTS, of: () => hosts, silenceOf }, 1, undefined, {
     call: async ({ address }) => {
       if (sent.push(address) === 1) throw new SilenceError({ isAnswered: false });
     },
@@ -151,7 +151,7 @@ test("an object that is too new is asked for once on each replica, unless one ma
   const run = (last: OpError) => {
     const errors = [tooNew, tooNew, last];
     const call = () => (errors.length > 0 ? Promise.reject(errors.shift()) : Promise.resolve("second round"));
-    return new Attempts(hosts, 1, undefined, { call, again: canRetryOnAnotherHost }).run(HANG_MS);
+    return new RetryingCall(hosts, 1, undefined, { call, again: canRetryOnAnotherHost }).run(HANG_MS);
   };
   await assert.rejects(run(tooNew), tooNew);
   await assert.rejects(run(new OpError("DL_ERR_UNREACHABLE", "c", { outcome: "rejected" })), tooNew);
@@ -160,7 +160,7 @@ test("an object that is too new is asked for once on each replica, unless one ma
 
 test("retries that are due together begin in their order, and let the event loop turn", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const retries = new Retries(REAL_CLIENT_ENV);
+  const retries = new RetryScheduler(REAL_CLIENT_ENV);
   for (const expected of [[128], [128, 129], [128, 256, 300]]) {
     const numbers = Array.from({ length: expected.at(-1) ?? 0 }, (_, number) => number);
     const begun: number[] = [];
@@ -178,7 +178,7 @@ test("a retry whose deadline passes behind a backlog ends immediately, and only 
   let nowMs = 0;
   t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(performance, "now", () => nowMs);
-  const retries = new Retries(REAL_CLIENT_ENV);
+  const retries = new RetryScheduler(REAL_CLIENT_ENV);
   const ended: number[] = [];
   for (let count = 0; count < 1_000; count++) retries.after(50, { endMs: Infinity, begin() {} });
   retries.after(50, { endMs: 200, begin: () => ended.push(nowMs) });

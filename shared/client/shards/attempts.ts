@@ -10,18 +10,18 @@
 import { backoffMs } from "../../backoff.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { hasReason, isOpError, OpError } from "../../errors.js";
-import { NONE } from "../../lazy-list.js";
+import { EMPTY_LIST } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
 import { holdUntilMs, NEVER } from "../hosts/fate.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
-import { isOfShard } from "../hosts/retry.js";
-import { GRACE_MS, RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
+import { isErrorFromReplica } from "../hosts/retry.js";
+import { GRACE_MS, HEALTHY_RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
 import type { OverloadedShards } from "./overloaded-shards.js";
 import type { MethodName, QuickMethods } from "./quick-methods.js";
-import type { Retries } from "./retries.js";
+import type { RetryScheduler } from "./retries.js";
 
 /**
  * The first pause after a "busy" answer. It doubles after each further "busy" answer, and up to 100 % of jitter is
@@ -34,7 +34,7 @@ const BUSY_PAUSE_MS = 50;
  */
 const BUSY_ROUNDS = 4;
 
-export interface Attempt<T> {
+export interface AttemptPolicy<T> {
   /** Makes one attempt on `host`. It either returns a promise, or passes the result to `settler`. It never throws. */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
@@ -74,7 +74,7 @@ export interface Attempt<T> {
 }
 
 /** The client's knowledge of hosts, which all its calls share. */
-export interface Hosts {
+export interface ClientHostState {
   readonly env: ClientEnv;
   isClosed(): boolean;
   /** Rises when the client moves to another deployment. */
@@ -93,7 +93,7 @@ export interface Hosts {
   onTimeout(shardId: ShardId, address: string): void;
   /** Drops the cached addresses of the shard. It is called when no host served the shard, so they may be outdated. */
   forget(shardId: ShardId): void;
-  readonly retries: Retries;
+  readonly retries: RetryScheduler;
   readonly quickMethods: QuickMethods;
   readonly overloaded: OverloadedShards;
 }
@@ -102,17 +102,17 @@ export interface Hosts {
  * Runs the attempts of one call until it succeeds or fails. As a `Settler`, it receives the result of the attempt in
  * flight.
  */
-export class Attempts<T> implements Settler<T>, RepeatableCall {
-  readonly #hosts: Hosts;
+export class RetryingCall<T> implements Settler<T>, RepeatableCall {
+  readonly #hosts: ClientHostState;
   readonly #epoch: number;
   #shardId: ShardId;
   readonly #signal: AbortSignal | undefined;
-  readonly #attempt: Attempt<T>;
+  readonly #attempt: AttemptPolicy<T>;
   readonly #from: ReadFrom;
   /** Receives the result of the whole call. */
   #caller: Settler<T> | undefined;
   /** The hosts of the current round, and the index of the host that has the attempt in flight. */
-  #asked: readonly HostClient[] = NONE;
+  #asked: readonly HostClient[] = EMPTY_LIST;
   #position = 0;
   #isForwarded = false;
   /** The time limit of the last attempt. */
@@ -143,7 +143,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
   /** A host has rejected an attempt for overload. */
   #wasOverloaded = false;
 
-  constructor(hosts: Hosts, shardId: ShardId, signal: AbortSignal | undefined, attempt: Attempt<T>) {
+  constructor(hosts: ClientHostState, shardId: ShardId, signal: AbortSignal | undefined, attempt: AttemptPolicy<T>) {
     this.#hosts = hosts;
     this.#epoch = hosts.epoch();
     this.#shardId = shardId;
@@ -371,7 +371,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
     // This call may be what made the previous host unresponsive. Splitting the little time that is left among more
     // hosts would only block a third host.
-    if (leftMs <= RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
+    if (leftMs <= HEALTHY_RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
   }
@@ -387,7 +387,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
     if (this.#last === undefined || !isMoreInformative(this.#last, error)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
     if (hasReason(error, "tooNew")) this.#tooNew = error;
-    else this.#mayBeServed ||= isOfShard(error);
+    else this.#mayBeServed ||= isErrorFromReplica(error);
     this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
     return true;
   }
@@ -406,7 +406,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 
   #pause(): void {
     const pauseMs = this.#isBusy
-      ? backoffMs(BUSY_PAUSE_MS, RESPONSE_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
+      ? backoffMs(BUSY_PAUSE_MS, HEALTHY_RESPONSE_MS, this.#busyRounds) * (1 + this.#hosts.env.random.next())
       : retryPauseMs(this.#rounds);
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
@@ -438,7 +438,7 @@ export class Attempts<T> implements Settler<T>, RepeatableCall {
 
   #endIfMoved(): boolean {
     if (this.#hosts.epoch() === this.#epoch) return false;
-    this.#reject(movedError());
+    this.#reject(deploymentChangedError());
     return true;
   }
 
@@ -454,7 +454,7 @@ export function closedError(): OpError {
 }
 
 /** Returns the error for the calls and watches that are in flight when the client switches to another deployment. */
-export function movedError(): OpError {
+export function deploymentChangedError(): OpError {
   const what = "the client has moved to another deployment while this call was open";
   return new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what, { outcome: "unknown" });
 }
@@ -470,5 +470,5 @@ function isMoreInformative(earlier: OpError, later: OpError): boolean {
   const isLeaderFull = earlier.code === "DL_ERR_DISK_FULL" || hasReason(earlier, "overloaded");
   if (isLeaderFull && later.code === "DL_ERR_NOT_LEADER") return true;
   // A replica of the shard knows more than a host without one.
-  return isOfShard(earlier) && !isOfShard(later);
+  return isErrorFromReplica(earlier) && !isErrorFromReplica(later);
 }

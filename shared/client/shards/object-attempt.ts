@@ -3,15 +3,15 @@
  * id is applied once. This is a class so that a call that succeeds on the first host allocates no closures.
  */
 import { hasReason, isOpError, type OpError } from "../../errors.js";
-import { BROWSER_MARK, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
+import { BROWSER_TYPE_PREFIX, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { type AttemptOptions, PARENT } from "../hosts/host-link.js";
+import { type AttemptOptions, PARENT_CALL } from "../hosts/host-link.js";
 import type { KnownLeader, ObjectReply, RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { SILENCE_MS } from "../hosts/timing.js";
-import type { Attempt } from "./attempts.js";
+import type { AttemptPolicy } from "./attempts.js";
 import type { MethodName } from "./quick-methods.js";
 import { SilentHosts } from "./silent-hosts.js";
 
@@ -22,7 +22,7 @@ export interface ObjectShards {
   learnLeader(shardId: ShardId, leader: KnownLeader | undefined): void;
 }
 
-export class ObjectAttempt implements Attempt<ObjectReply> {
+export class ObjectAttempt implements AttemptPolicy<ObjectReply> {
   readonly limitMs = SILENCE_MS;
   readonly #shards: ObjectShards;
   readonly #signal: AbortSignal | undefined;
@@ -48,14 +48,14 @@ export class ObjectAttempt implements Attempt<ObjectReply> {
 
   forward(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<ObjectReply> {
     const signal = this.#signal;
-    const options: AttemptOptions = { timeoutMs, [PARENT]: parent, ...(signal && { signal }) };
+    const options: AttemptOptions = { timeoutMs, [PARENT_CALL]: parent, ...(signal && { signal }) };
     return forwarder.callObject(this.#call, options, address);
   }
 
   locate(): ShardId {
     const call = this.#call;
     // An administrative operation addresses a shard, so it does not follow a key.
-    if (isOperationCall(call) || call.type === BROWSER_MARK + OPERATION_TYPE) return call.shardId;
+    if (isOperationCall(call) || call.type === BROWSER_TYPE_PREFIX + OPERATION_TYPE) return call.shardId;
     const shardId = this.#shards.locate(call.shardId, call.key);
     if (shardId !== call.shardId) this.#call = { ...call, shardId };
     return shardId;

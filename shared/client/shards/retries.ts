@@ -16,7 +16,7 @@ interface Retry {
   readonly begin: () => void;
 }
 
-export class Retries {
+export class RetryScheduler {
   /** The retries whose pause has ended. `#run` is scheduled whenever this list is not empty. */
   #due: Retry[] = [];
   #sweptMs = 0;

@@ -13,7 +13,7 @@ import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { type BytesInput, copiedInput, inputBytes } from "../../input/input-bytes.js";
+import { type BytesInput, copyInputBytes, inputBytes } from "../../input/input-bytes.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
@@ -22,17 +22,23 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { DEPLOYMENT_KEY } from "../../wire/index.js";
 import { Connection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
-import { type AttemptOptions, HostLink, PARENT } from "../hosts/host-link.js";
+import { type AttemptOptions, HostLink, PARENT_CALL } from "../hosts/host-link.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { DEFAULT_TIMEOUT_MS, SILENCE_MS } from "../hosts/timing.js";
-import { type Attempt, Attempts, closedError, type Hosts, movedError } from "./attempts.js";
+import {
+  type AttemptPolicy,
+  type ClientHostState,
+  closedError,
+  deploymentChangedError,
+  RetryingCall,
+} from "./attempts.js";
 import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
 import type { ShardReadOptions } from "./read-options.js";
-import { Retries } from "./retries.js";
+import { RetryScheduler } from "./retries.js";
 import { Keyspaces, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
@@ -77,7 +83,7 @@ export class ShardClient {
   #ranking: HostRanking;
   #epoch = 0;
   readonly #check = new OptionCheck("ShardClient");
-  readonly #hosts: Hosts;
+  readonly #hosts: ClientHostState;
   readonly #objectShards: ObjectShards = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
     learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
@@ -133,13 +139,13 @@ export class ShardClient {
    */
   read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
-      const query = copiedInput(given, "query");
+      const query = copyInputBytes(given, "query");
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
       return this.#try(shardId, options, {
         names: READ_OPTIONS,
         method: this.#lookupOf(shardId),
         call: (host, timeoutMs, { parent }) => {
-          const limit = { timeoutMs, stale, maxAgeMs, [PARENT]: parent };
+          const limit = { timeoutMs, stale, maxAgeMs, [PARENT_CALL]: parent };
           return host.read(shardId, query, signal ? { ...limit, signal } : limit);
         },
         again: canRetryRead,
@@ -164,7 +170,7 @@ export class ShardClient {
     settler: Settler<ObjectAnswer>,
   ): void {
     const attempt = new ObjectAttempt(this.#objectShards, call, signal);
-    new Attempts(this.#hosts, call.shardId, signal, attempt).start(timeoutMs, settler);
+    new RetryingCall(this.#hosts, call.shardId, signal, attempt).start(timeoutMs, settler);
   }
 
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
@@ -189,7 +195,7 @@ export class ShardClient {
     given: BytesInput,
     options?: ClientCallOptions & { readonly from?: ReadFrom },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
-    const query = copiedInput(given, "query");
+    const query = copyInputBytes(given, "query");
     let watched = shardId;
     let epoch: number | undefined;
     const locate = (after: Index): ShardId => {
@@ -201,7 +207,7 @@ export class ShardClient {
     };
     const open = (after: Index): Promise<OpenWatch> => {
       epoch ??= this.#epoch;
-      if (epoch !== this.#epoch) return Promise.reject(movedError());
+      if (epoch !== this.#epoch) return Promise.reject(deploymentChangedError());
       return this.#try(this.isRetired?.(watched) === true ? locate(after) : watched, options, {
         names: WATCH_OPTIONS,
         method: this.locate === undefined ? this.#lookupOf(shardId) : decodeWatchQuery(query),
@@ -327,7 +333,7 @@ export class ShardClient {
     closer.close();
   }
 
-  #createHosts(env: ClientEnv): Hosts {
+  #createHosts(env: ClientEnv): ClientHostState {
     return {
       env,
       isClosed: () => this.#isClosed,
@@ -345,7 +351,7 @@ export class ShardClient {
       },
       onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
-      retries: new Retries(env),
+      retries: new RetryScheduler(env),
       quickMethods: new QuickMethods(),
       overloaded: new OverloadedShards(),
     };
@@ -366,7 +372,7 @@ export class ShardClient {
     }
     this.#epoch += 1;
     // In the new deployment, the same shard ids may belong to other keyspaces.
-    this.#keyspaces?.closePools(movedError());
+    this.#keyspaces?.closePools(deploymentChangedError());
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#disconnect();
   }
@@ -417,8 +423,8 @@ export class ShardClient {
 
   /**
    * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined. It runs before
-   * an `Attempts` object is allocated, because under overload most writes are rejected. V8 has seen the `Attempts` of
-   * waiting calls survive, and would allocate them in the old generation for rejected calls, too.
+   * an `RetryingCall` object is allocated, because under overload most writes are rejected. V8 has seen the
+   * `RetryingCall` of waiting calls survive, and would allocate them in the old generation for rejected calls, too.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -447,17 +453,19 @@ export class ShardClient {
   #try<T>(
     shardId: ShardId,
     options: ClientCallOptions | undefined,
-    attempt: Attempt<T> & { readonly names?: Readonly<Record<string, true>> },
+    attempt: AttemptPolicy<T> & { readonly names?: Readonly<Record<string, true>> },
   ): Promise<T> {
     const { names, from = "leader" } = attempt;
     this.#check.names(options, names);
     if (from !== "leader" && from !== "nearest" && from !== "random") {
       this.#check.ignores(`from: ${JSON.stringify(from)}, expected leader, nearest or random`);
     }
-    return new Attempts(this.#hosts, shardId, options?.signal, attempt).run(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
+    return new RetryingCall(this.#hosts, shardId, options?.signal, attempt).run(
+      options?.timeoutMs ?? DEFAULT_TIMEOUT_MS,
+    );
   }
 
-  #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
+  #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<ClientHostState["of"]> {
     const route = this.#route;
     const known = this.#knownHostsOf(shardId, from);
     if (known.length > 0 || isRegistry(route)) return known;
@@ -515,7 +523,7 @@ function attemptOptions(
   const signal = options?.signal;
   // A literal with a computed key is slower to create, and most writes need none.
   if (parent === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  return signal === undefined ? { timeoutMs, [PARENT]: parent } : { timeoutMs, [PARENT]: parent, signal };
+  return signal === undefined ? { timeoutMs, [PARENT_CALL]: parent } : { timeoutMs, [PARENT_CALL]: parent, signal };
 }
 
 /**

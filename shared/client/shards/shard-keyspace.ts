@@ -10,8 +10,8 @@ import { OptionCheck } from "../../access/option-check.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { shown } from "../../input/arguments.js";
-import { type BytesInput, copiedInput } from "../../input/input-bytes.js";
+import { formatForMessage } from "../../input/arguments.js";
+import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import type { ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -93,7 +93,10 @@ export class Keyspaces {
 
   async open(name: string, options: ClientCallOptions | undefined): Promise<ShardKeyspace> {
     if (typeof name !== "string" || name === "") {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `name is ${shown(name)}, expected the name of a keyspace`);
+      throw new OpError(
+        "DL_ERR_INVALID_ARGUMENT",
+        `name is ${formatForMessage(name)}, expected the name of a keyspace`,
+      );
     }
     const keyspace = this.#opened.get(name) ?? new RoutedKeyspace(name, this);
     this.#opened.set(name, keyspace);
@@ -193,7 +196,7 @@ class RoutedKeyspace implements ShardKeyspace {
   propose(key: string, given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
     try {
       this.#check.names(options);
-      const command = copiedInput(given, "command");
+      const command = copyInputBytes(given, "command");
       return this.#route(key, options, (shardId, limit) =>
         this.#owner.poolOf(shardId).propose(command, limit?.timeoutMs ?? DEFAULT_TIMEOUT_MS, limit?.signal),
       );
@@ -204,7 +207,7 @@ class RoutedKeyspace implements ShardKeyspace {
 
   read(key: string, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
-      const query = copiedInput(given, "query");
+      const query = copyInputBytes(given, "query");
       return this.#route(key, options, (shardId, limit) => this.#owner.parts.client.read(shardId, query, limit));
     } catch (error) {
       return Promise.reject(error);
@@ -212,7 +215,7 @@ class RoutedKeyspace implements ShardKeyspace {
   }
 
   watch(key: string, query: BytesInput, options?: WatchOptions): Watch {
-    return this.#watchSlot(slotOfKey(key), copiedInput(query, "query"), options);
+    return this.#watchSlot(slotOfKey(key), copyInputBytes(query, "query"), options);
   }
 
   async *#watchSlot(slot: number, query: Uint8Array, options: WatchOptions | undefined): Watch {
@@ -285,5 +288,5 @@ class RoutedKeyspace implements ShardKeyspace {
 
 function slotOfKey(key: string): number {
   if (typeof key === "string") return slotOf(key);
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `key is ${shown(key)}, expected a string`);
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `key is ${formatForMessage(key)}, expected a string`);
 }

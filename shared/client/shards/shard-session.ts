@@ -9,7 +9,7 @@
  */
 
 import { isOpError, OpError } from "../../errors.js";
-import { type BytesInput, copiedInput } from "../../input/input-bytes.js";
+import { type BytesInput, copyInputBytes } from "../../input/input-bytes.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
@@ -58,7 +58,7 @@ export class ShardSession {
    * next proposal.
    */
   async propose(given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
-    const command = copiedInput(given, "command");
+    const command = copyInputBytes(given, "command");
     return await this.#enqueue(() => this.#proposeNext(command, options));
   }
 

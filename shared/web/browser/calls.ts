@@ -10,7 +10,14 @@ import { detailOf, type ErrorCode, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
 import { Backlog, OVERLOAD_WAIT_SHARE } from "./backlog.js";
 import type { Link } from "./link.js";
-import { type Answer, type CallRequest, extraMessagesOf, type Failure, type Invocation, LATE_MS } from "./protocol.js";
+import {
+  type Answer,
+  type CallRequest,
+  extraRateLimitCost,
+  type Failure,
+  type Invocation,
+  LATE_ATTEMPT_GRACE_MS,
+} from "./protocol.js";
 import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
 import { encode } from "./values.js";
 
@@ -140,7 +147,7 @@ export class Calls {
       }
       const sizeError = sizeErrorOf(bytes, welcome);
       if (sizeError === undefined) {
-        this.#passes = extraMessagesOf(invocation.args.length) || this.#passes - 1;
+        this.#passes = extraRateLimitCost(invocation.args.length) || this.#passes - 1;
         call.attempts += 1;
         call.backlog.sent.add(call);
         this.#sent.set(id, call);
@@ -163,7 +170,7 @@ export class Calls {
   #firstSmall(): Call | undefined {
     const blocked = new Set<Backlog<Call>>();
     for (const call of this.#waiting) {
-      if (extraMessagesOf(call.invocation.args.length) > 0) blocked.add(call.backlog);
+      if (extraRateLimitCost(call.invocation.args.length) > 0) blocked.add(call.backlog);
       else if (!blocked.has(call.backlog)) return call;
     }
     return undefined;
@@ -238,5 +245,5 @@ function leftOf({ endMs }: Call): number {
 }
 
 function latestOf(call: Call, timeMs: number): number {
-  return Math.round(timeMs + leftOf(call) + LATE_MS);
+  return Math.round(timeMs + leftOf(call) + LATE_ATTEMPT_GRACE_MS);
 }

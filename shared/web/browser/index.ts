@@ -6,14 +6,14 @@
 
 import { OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
-import { FOLLOW_OPTIONS, startOf } from "../../objects/cursor.js";
+import { FOLLOW_OPTIONS, parseFollowStart } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
 import { Calls } from "./calls.js";
 import { IS_LOGGED_OUT, ORIGIN, type Origin } from "./internals.js";
 import { type Address, type ConnectionState, Link, type SocketClass } from "./link.js";
 import { type Invocation, TIMEOUT_MAX_MS, type Welcome } from "./protocol.js";
-import { returnedBy } from "./replies.js";
+import { decodeAnswerOrThrow } from "./replies.js";
 import { Subscriptions } from "./subscriptions.js";
 import { encode } from "./values.js";
 
@@ -175,7 +175,7 @@ export class BrowserClient {
         return async (...args: unknown[]) => {
           const answer = this.#calls.call(++this.#lastId, invocationOf(name, args), timeoutMs, signal);
           this.#failIfEnded();
-          return returnedBy(await answer);
+          return decodeAnswerOrThrow(await answer);
         };
       },
     }) as ObjectHandle<Definition>;
@@ -199,7 +199,7 @@ export class BrowserClient {
       console.warn(new Error("follow ignores options that are not an object such as { after: 120 }"));
     }
     const { after, last, untilRemoved, signal } = options;
-    const start = startOf({ after, last, untilRemoved, signal });
+    const start = parseFollowStart({ after, last, untilRemoved, signal });
     const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), ...start } as const;
     return this.#subscriptions.open(wanted, signal) as ObjectWatch<FollowedRow<Definition, Name>>;
   }

@@ -1,14 +1,14 @@
 /**
  * The WebSocket of a browser client. It reconnects with backoff, detects a silent server, and obeys the server's rate
- * limit. It buffers no messages: when it may send, it asks its `LinkUser` for the next message, so a lost connection
- * leaves no stale messages behind.
+ * limit. It buffers no messages: when it may send, it asks its `LinkDelegate` for the next message, so a lost
+ * connection leaves no stale messages behind.
  */
 
 import { backoffMs } from "../../backoff.js";
 import { invalid } from "../../input/arguments.js";
 import {
-  Allowance,
   CLOSE_NOT_LOGGED_IN,
+  MessageTokenBucket,
   type Part,
   PROTOCOL,
   type Reply,
@@ -41,7 +41,7 @@ export type SocketClass = new (url: string, protocol: string) => Socket;
 /** Where a browser client connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
 export type Address = string | URL | (() => string | URL | PromiseLike<string | URL>);
 
-export interface LinkUser {
+export interface LinkDelegate {
   readonly address: Address;
   readonly WebSocket: SocketClass | undefined;
   /** The next request, if there is one. */
@@ -95,7 +95,7 @@ export class Link {
   readonly isIdle: boolean = true;
   /** The server's `Welcome` message on the current connection, or on the last connection. */
   welcome: Welcome | undefined;
-  readonly #user: LinkUser;
+  readonly #user: LinkDelegate;
   /** The buffers of the large replies that are arriving in parts, by lane (see `Part` in protocol.ts). */
   readonly #wholes = new Map<number, Uint8Array>();
   /**
@@ -104,7 +104,7 @@ export class Link {
    */
   #asking: object | undefined;
   #socket: Socket | undefined;
-  #allowance: Allowance | undefined;
+  #allowance: MessageTokenBucket | undefined;
   /** The timer for the next attempt to connect, or for the deadline by which the next message must arrive. */
   #timer: Timer | undefined;
   #pacing: Timer | undefined;
@@ -117,7 +117,7 @@ export class Link {
   #wallOffsetMs = 0;
 
   /** Throws if the URL is not valid. */
-  constructor(user: LinkUser) {
+  constructor(user: LinkDelegate) {
     const mayRender = !((globalThis as Browser).location || user.WebSocket);
     this.#user = user;
     try {
@@ -267,7 +267,7 @@ export class Link {
     this.#expectWithin(SILENT_BEATS * (this.welcome?.heartbeatMs ?? WELCOME_MS));
     if (reply.kind === "welcome") {
       this.#openedMs = performance.now();
-      this.#allowance = new Allowance(reply.messagesPerSecond, 1, this.#openedMs);
+      this.#allowance = new MessageTokenBucket(reply.messagesPerSecond, 1, this.#openedMs);
       this.#user.onWelcome(reply);
       this.#enter("open", "");
       this.#ping();

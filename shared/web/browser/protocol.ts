@@ -7,23 +7,26 @@
  * misread needs another `PROTOCOL`. Both sides ignore fields that they do not know.
  */
 import type { Outcome } from "../../errors.js";
-import type { Position } from "../../objects/cursor.js";
+import type { FollowPosition } from "../../objects/cursor.js";
 
 /** The subprotocol of the WebSocket. */
 export const PROTOCOL = "drumline.1";
 /** The close code for a client that is not logged in. After every other code, the client reconnects. */
 export const CLOSE_NOT_LOGGED_IN = 4401;
-/** The longest timeout of a call. Together with `LATE_MS`, it stays below the time for which hosts keep an answer. */
+/**
+ * The longest timeout of a call. Together with `LATE_ATTEMPT_GRACE_MS`, it stays below the time for which hosts keep an
+ * answer.
+ */
 export const TIMEOUT_MAX_MS = 240_000;
 /** Hosts still accept an attempt of a call for this long after the browser client has stopped waiting for it. */
-export const LATE_MS = 30_000;
+export const LATE_ATTEMPT_GRACE_MS = 30_000;
 /**
  * The server pauses a watch or `follow` once it has sent this many bytes that the client has not reported as consumed
  * with a `taken` message.
  */
 export const WINDOW_BYTES = 1024 * 1024;
 /** A client reports consumed bytes in portions of at least this size. */
-export const TAKEN_BYTES = 64 * 1024;
+export const CONSUMED_REPORT_BYTES = 64 * 1024;
 /** For the rate limit, a message counts once more for each full `COUNTED_BYTES` of its size. */
 const COUNTED_BYTES = 16 * 1024;
 
@@ -54,7 +57,7 @@ export interface WatchRequest extends Invocation {
 }
 
 /** A request to follow a collection. `name` is the name of the collection. */
-export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Position> {
+export interface FollowRequest extends Omit<Invocation, "args">, Readonly<FollowPosition> {
   readonly kind: "follow";
   readonly id: number;
 }
@@ -158,7 +161,7 @@ export type Reply =
  * A token bucket for the messages of a browser client. The client's bucket is smaller than the server's, so the client
  * is never disconnected for its rate.
  */
-export class Allowance {
+export class MessageTokenBucket {
   readonly #perMs: number;
   readonly #capacity: number;
   #left: number;
@@ -181,11 +184,11 @@ export class Allowance {
 
   /** Counts a message. A large one can make the balance negative. */
   spend(bytes: number): void {
-    this.#left -= 1 + extraMessagesOf(bytes);
+    this.#left -= 1 + extraRateLimitCost(bytes);
   }
 }
 
 /** Returns how many additional messages a message of this size counts as for the rate limit. */
-export function extraMessagesOf(bytes: number): number {
+export function extraRateLimitCost(bytes: number): number {
   return Math.floor(bytes / COUNTED_BYTES);
 }

@@ -5,7 +5,7 @@ import type { Answer, Failure, Welcome } from "./protocol.js";
 import { decode, holdsDate } from "./values.js";
 
 /** Returns what the method returned, or throws its `Refusal`. */
-export function returnedBy({ value, refusal }: Answer): unknown {
+export function decodeAnswerOrThrow({ value, refusal }: Answer): unknown {
   if (refusal === undefined) return decode(value);
   throw new Refusal(refusal, decode(value) as Refusal["data"] | undefined);
 }

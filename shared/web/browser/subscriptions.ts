@@ -7,20 +7,20 @@
  * consumed.
  */
 import { OpError } from "../../errors.js";
-import { cursorOf, type Position, rowOf } from "../../objects/cursor.js";
+import { cursorOf, type FollowPosition, rowWithCursor } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
 import { ON_POSITION, type PositionListener } from "./internals.js";
 import { jittered, type Link } from "./link.js";
 import {
   type Answer,
+  CONSUMED_REPORT_BYTES,
   type Failure,
   type FollowRequest,
   type Rows,
-  TAKEN_BYTES,
   type WatchRequest,
   type Welcome,
 } from "./protocol.js";
-import { dateErrorOf, errorOf, returnedBy, sizeErrorOf } from "./replies.js";
+import { dateErrorOf, decodeAnswerOrThrow, errorOf, sizeErrorOf } from "./replies.js";
 import { decode, decodeEnvelope, encode } from "./values.js";
 
 const RETRY_MS = 1_000;
@@ -101,12 +101,12 @@ export class Subscriptions {
         const reply = subscription.inbox.shift();
         if (reply?.kind === "rows") {
           for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
-            if (!hasLeft()) yield rowOf(reply.born, key, decode(value));
+            if (!hasLeft()) yield rowWithCursor(reply.born, key, decode(value));
           }
           if (!hasLeft()) onPosition(cursorOf(reply.born, reply.upTo));
           this.#take(subscription, reply);
         } else if (reply !== undefined) {
-          if (!isSame(reply, last)) yield returnedBy(reply);
+          if (!isSame(reply, last)) yield decodeAnswerOrThrow(reply);
           last = reply;
         } else if (typeof subscription.end === "object") throw subscription.end;
         else if (subscription.end === "removed") return;
@@ -160,7 +160,7 @@ export class Subscriptions {
         after,
         ...(object && { hasExisted: true }),
       };
-      delete (subscription.wanted as Position).last;
+      delete (subscription.wanted as FollowPosition).last;
       if (object === "removed") this.#finish(subscription, object);
     } else {
       this.#forget(subscription);
@@ -196,7 +196,7 @@ export class Subscriptions {
   #take(subscription: Subscription, { id, value }: Answer | Rows): void {
     if (id !== subscription.id) return;
     subscription.taken += value.length;
-    if (subscription.taken < TAKEN_BYTES) return;
+    if (subscription.taken < CONSUMED_REPORT_BYTES) return;
     this.#link.acknowledge({ kind: "taken", id, bytes: subscription.taken });
     subscription.taken = 0;
   }

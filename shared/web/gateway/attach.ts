@@ -61,9 +61,9 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
   let clientFile: Promise<ClientFile> | undefined;
   const onClientRequest = (request: IncomingMessage, response: ServerResponse): void => {
     import("./client-file.js")
-      .then(async ({ readClientFile, sendClient }) => {
+      .then(async ({ readClientFile, sendClientScript }) => {
         clientFile ??= readClientFile();
-        sendClient(await clientFile, request, response);
+        sendClientScript(await clientFile, request, response);
       })
       .catch((error) => {
         monitor.warn("cannot serve the browser client's script", { error: errorText(error) });

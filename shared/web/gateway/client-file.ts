@@ -21,7 +21,7 @@ export async function readClientFile(): Promise<ClientFile> {
   return { script, compressed: gzipSync(script, { level: 9 }), etag };
 }
 
-export function sendClient(
+export function sendClientScript(
   { script, compressed, etag }: ClientFile,
   { headers }: IncomingMessage,
   response: ServerResponse,

@@ -16,9 +16,9 @@ import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../e
 import { shardTimeOfRefusal } from "../../objects/deadline.js";
 import type { Failure } from "../browser/protocol.js";
 import {
-  Allowance,
   type CallRequest,
   type FollowRequest,
+  MessageTokenBucket,
   type Reply,
   type Request,
   type WatchRequest,
@@ -27,8 +27,8 @@ import { ClientLink } from "./client-link.js";
 import type { Feeds } from "./feeds.js";
 import { FrameWriter, frameOf } from "./frames.js";
 import type { Monitor, PageStats } from "./monitor.js";
-import { Outlet } from "./outlet.js";
-import { checkOpen, PublicError, readRequest } from "./requests.js";
+import { ServerSubscription } from "./outlet.js";
+import { checkExposedToBrowsers, PublicError, readRequest } from "./requests.js";
 import type { Context } from "./route.js";
 import { PART_BYTES, Sender } from "./sender.js";
 import type { Watches } from "./watches.js";
@@ -65,9 +65,9 @@ export class Connection {
   readonly #webSocket: WebSocket;
   readonly #socket: Duplex;
   readonly #frames: FrameWriter;
-  readonly #allowance: Allowance;
+  readonly #allowance: MessageTokenBucket;
   readonly #ending = new AbortController();
-  readonly #outlets = new Map<number, Outlet>();
+  readonly #outlets = new Map<number, ServerSubscription>();
   /** The most recent unanswered call to each object. The next call to that object waits for it. */
   readonly #lastCalls = new Map<string, Promise<void>>();
   #openCalls = 0;
@@ -94,7 +94,7 @@ export class Connection {
     this.#webSocket = webSocket;
     this.#socket = socket;
     this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
-    this.#allowance = new Allowance(messagesPerSecond, BURST_SECONDS, env.now());
+    this.#allowance = new MessageTokenBucket(messagesPerSecond, BURST_SECONDS, env.now());
     this.#link = new ClientLink(env, (token) => this.#write(frameOf({ kind: "beat", token, timeMs: route.time() })));
     setMaxListeners(0, this.signal);
     const heartbeat = env.timers.every(heartbeatMs, () => this.#beat());
@@ -305,7 +305,7 @@ export class Connection {
     const { id, page, latestMs, confirmed } = request;
     try {
       signal.throwIfAborted();
-      checkOpen(settings.types, request);
+      checkExposedToBrowsers(settings.types, request);
       if (timeoutMs <= 0)
         throw new PublicError("DL_ERR_TIMEOUT", "the call timed out while it waited for earlier calls to its object", {
           outcome: "rejected",
@@ -329,13 +329,13 @@ export class Connection {
       this.cutOff("malformed", `the id ${id} is in use`);
       return;
     }
-    const outlet = new Outlet(id, this);
+    const outlet = new ServerSubscription(id, this);
     this.#outlets.set(id, outlet);
     monitor.stats.watches += 1;
     try {
       const max = settings.limits.watches;
       if (this.#outlets.size > max) throw new PublicError("DL_ERR_SYSTEM_BUSY", `this page has ${max} watches open`);
-      checkOpen(settings.types, request);
+      checkExposedToBrowsers(settings.types, request);
       if (request.kind === "watch") await watches.serve(caller, request, outlet);
       else {
         const { born, after, last, untilRemoved, hasExisted } = request;

@@ -16,22 +16,22 @@
 
 import { pause } from "../../env/env.js";
 import { isOpError, OpError } from "../../errors.js";
-import type { Position } from "../../objects/cursor.js";
+import type { FollowPosition } from "../../objects/cursor.js";
 import {
-  type Followed,
+  type CollectionTail,
+  type FollowedCollection,
   type FollowedPage,
+  fetchFollowPage,
   PAGE_READERS_MAX,
-  pageAt,
-  type Readers,
-  type Tail,
   tailQueryOf,
+  type UsersByStamp,
 } from "../../objects/follow.js";
-import { returnedBy } from "../../objects/handle.js";
+import { unwrapAnswer } from "../../objects/handle.js";
 import { encodeValue } from "../../objects/value.js";
 import { decodeWatchAnswer } from "../../objects/watch-codec.js";
 import type { Rows } from "../browser/protocol.js";
 import { frameOf } from "./frames.js";
-import type { Outlet } from "./outlet.js";
+import type { ServerSubscription } from "./outlet.js";
 import type { Context } from "./route.js";
 
 /**
@@ -49,8 +49,8 @@ const PAUSE_MAX_MS = 250;
 
 export interface Reader {
   readonly caller: string;
-  readonly position: Position;
-  readonly outlet: Outlet;
+  readonly position: FollowPosition;
+  readonly outlet: ServerSubscription;
   /** Id of the state on which `authorize` last allowed the caller. */
   stamp?: string | undefined;
 }
@@ -67,14 +67,14 @@ export class Feeds {
    * Sends the rows of a collection to one reader. Resolves when the browser has unsubscribed, or when a reader with
    * `untilRemoved` was told of the removal.
    */
-  async serve(followed: Followed, reader: Reader): Promise<void> {
+  async serve(followed: FollowedCollection, reader: Reader): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
     const name = JSON.stringify([followed.type, followed.key, followed.collection]);
     for (let isFirst = true; outlet.isOpen; isFirst = false) {
       while (outlet.isBlocked) await outlet.changed();
       const { born, hasExisted } = position;
-      const page = await pageAt(route.as(caller), followed, position, outlet.signal);
+      const page = await fetchFollowPage(route.as(caller), followed, position, outlet.signal);
       while (outlet.isBlocked) await outlet.changed();
       if (page === undefined) {
         const value = encodeValue([], "rows");
@@ -119,7 +119,7 @@ function isRefused(error: unknown): boolean {
   return isOpError(error) && error.code === "DL_ERR_NOT_AUTHORIZED";
 }
 
-function namesOf(readers: readonly Reader[]): Readers {
+function namesOf(readers: readonly Reader[]): UsersByStamp {
   const names = new Map<string, Set<string>>();
   for (const { caller, stamp = "" } of readers) names.set(stamp, (names.get(stamp) ?? new Set<string>()).add(caller));
   return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
@@ -129,17 +129,22 @@ function namesOf(readers: readonly Reader[]): Readers {
  * The shared read of one collection. It has one watch on the hosts for newly appended rows, and sends them to all its
  * readers. The feed starts when its first reader joins, and ends when its last reader leaves.
  */
-class Feed implements Position {
+class Feed implements FollowPosition {
   born: number;
   after: number;
   exists: boolean;
   readonly #context: Context;
-  readonly #followed: Followed;
+  readonly #followed: FollowedCollection;
   /** Maps each reader to the function that takes the reader out of the feed. */
   readonly #readers = new Map<Reader, (error?: OpError) => void>();
   readonly #ending = new AbortController();
 
-  constructor(context: Context, followed: Followed, { exists, born, last }: Tail, onEnd: () => void) {
+  constructor(
+    context: Context,
+    followed: FollowedCollection,
+    { exists, born, last }: CollectionTail,
+    onEnd: () => void,
+  ) {
     this.#context = context;
     this.#followed = followed;
     this.born = born;
@@ -207,7 +212,7 @@ class Feed implements Position {
   async #watchAs(caller: string): Promise<void> {
     const query = tailQueryOf({ ...this.#followed, namesReaders: true });
     for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
-      const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
+      const tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
       if (!this.#adopt(tail)) return;
       // A reader that has lost its permission must learn that even if there is no new row.
       let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
@@ -265,7 +270,7 @@ class Feed implements Position {
    * adopts the given incarnation. It then removes the readers whose position is in an earlier incarnation, and the
    * readers with `untilRemoved` whose object was created or removed.
    */
-  #adopt({ exists, born }: Tail): boolean {
+  #adopt({ exists, born }: CollectionTail): boolean {
     if (this.born !== 0) return born === this.born;
     this.born = born;
     this.exists = exists;

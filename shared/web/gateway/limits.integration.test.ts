@@ -15,7 +15,7 @@ import { encodeValue } from "../../objects/value.js";
 import { ConnectionAuthenticator } from "./connection-authenticator.js";
 import { Monitor } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
-import { checkOpen, PublicError, readRequest } from "./requests.js";
+import { checkExposedToBrowsers, PublicError, readRequest } from "./requests.js";
 import type { CallerRoute } from "./route.js";
 
 const Room = defineObject("room", {
@@ -263,7 +263,7 @@ test("fuzz: any bytes are a request that can be checked, or malformed", () => {
     try {
       const request = readRequest(bytes);
       if (request.kind !== "call" && request.kind !== "watch" && request.kind !== "follow") return;
-      checkOpen(types, request);
+      checkExposedToBrowsers(types, request);
       assert.deepEqual([request.type, request.name, request.id > 0], ["room", "count", true]);
       seen.add("accepted");
     } catch (error) {

@@ -4,9 +4,9 @@ import type { IncomingMessage } from "node:http";
 import type { Logger } from "../../env/env.js";
 import { invalid } from "../../input/arguments.js";
 import { ORIGIN_FORM, parseOrigin } from "../../input/origins.js";
-import { optionsOf } from "../../objects/collection.js";
+import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
-import { shown } from "../../objects/order.js";
+import { describeWithoutContent } from "../../objects/order.js";
 
 /** The limits of one connection of a browser client. The client obeys the first three automatically. */
 export interface PageLimits {
@@ -85,7 +85,7 @@ const processWarnings: Pick<Logger, "warn"> = {
 
 /** Checks the options of `attach`, and fills in the defaults. Throws DL_ERR_INVALID_ARGUMENT. */
 export function settingsOf(options: AttachOptions): Settings {
-  optionsOf(options, "attach", NAMES);
+  checkOptionsObject(options, "attach", NAMES);
   const { path, authenticate, origins = [], limits = {}, logger = processWarnings } = options;
   const { recheckMs = 60_000, heartbeatMs = 15_000 } = options;
   if (typeof path !== "string" || !/^\/(?!\/)[^?#\\]*$/.test(path)) {
@@ -94,12 +94,17 @@ export function settingsOf(options: AttachOptions): Settings {
   if (typeof authenticate !== "function") {
     throw invalid("attach needs authenticate, a function that returns the name of the user of a request");
   }
-  if (!Array.isArray(origins)) throw invalid(`origins of attach is ${shown(origins)}, expected a list`);
+  if (!Array.isArray(origins))
+    throw invalid(`origins of attach is ${describeWithoutContent(origins)}, expected a list`);
   if (typeof logger?.warn !== "function") throw invalid("logger of attach has no method warn");
-  const given = Object.entries(optionsOf(limits, "limits", Object.keys(LIMITS))).filter(([, n]) => n !== undefined);
+  const given = Object.entries(checkOptionsObject(limits, "limits", Object.keys(LIMITS))).filter(
+    ([, n]) => n !== undefined,
+  );
   for (const [name, value] of [...given, ...Object.entries({ recheckMs, heartbeatMs })]) {
     if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= NUMBER_MAX) continue;
-    throw invalid(`${name} of attach is ${shown(value)}, expected a whole number from 1 to ${NUMBER_MAX}`);
+    throw invalid(
+      `${name} of attach is ${describeWithoutContent(value)}, expected a whole number from 1 to ${NUMBER_MAX}`,
+    );
   }
   return {
     // Percent-encoded, as a browser sends it.

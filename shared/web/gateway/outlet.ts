@@ -2,30 +2,30 @@
  * An outlet is the server's end of one watch or `follow` of a browser. It does the flow control: it tracks whether the
  * browser can receive more.
  */
-import { type Answer, type Rows, TAKEN_BYTES, WINDOW_BYTES } from "../browser/protocol.js";
+import { type Answer, CONSUMED_REPORT_BYTES, type Rows, WINDOW_BYTES } from "../browser/protocol.js";
 import { frameOf } from "./frames.js";
 
 /** The part of a browser's connection through which an outlet sends its replies. */
-export interface Wire {
+export interface SubscriptionConnection {
   /** True while bytes wait in this process because the network does not take them. */
   readonly isCongested: boolean;
   sendFrame(frame: Uint8Array): void;
 }
 
-export class Outlet {
+export class ServerSubscription {
   readonly id: number;
   /**
    * Stops the replies until `authorize` has passed again. It is set only while a watch on the hosts supplies the
    * replies.
    */
   authorizeAgain: (() => void) | undefined;
-  readonly #wire: Wire;
+  readonly #wire: SubscriptionConnection;
   readonly #ending = new AbortController();
   /** Bytes that the browser has not reported as consumed. */
   #untaken = 0;
   #wake: (() => void) | undefined;
 
-  constructor(id: number, wire: Wire) {
+  constructor(id: number, wire: SubscriptionConnection) {
     this.id = id;
     this.#wire = wire;
   }
@@ -56,7 +56,7 @@ export class Outlet {
    * report.
    */
   onTaken(bytes: number): boolean {
-    if (bytes < TAKEN_BYTES || bytes > this.#untaken) return false;
+    if (bytes < CONSUMED_REPORT_BYTES || bytes > this.#untaken) return false;
     this.#untaken -= bytes;
     this.wake();
     return true;

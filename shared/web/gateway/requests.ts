@@ -80,7 +80,7 @@ function refuse(detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT"): ne
  * Throws PublicError unless the requested type and its method or collection are exposed to browser clients. The hosts
  * check that again, and also call `authorize`.
  */
-export function checkOpen(
+export function checkExposedToBrowsers(
   types: Settings["types"],
   request: (Invocation & { readonly kind: "call" | "watch" }) | FollowRequest,
 ): void {

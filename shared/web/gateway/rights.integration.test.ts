@@ -11,7 +11,7 @@ import { collect, pageOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { ShardClient } from "../../client/index.js";
-import { routeAs, routeFor } from "../../client/objects/route.js";
+import { createBrowserUserRoute, createServerCallerRoute } from "../../client/objects/route.js";
 import { PAGE_READERS_MAX } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
 
@@ -200,7 +200,7 @@ test("only reads for browser clients may ask who is authorized, and for a bounde
   const { signal } = new AbortController();
   const request = (readers: unknown) =>
     ({ type: "room", key: "asked", collection: "messages", after: 0, readers }) as never;
-  const { page } = routeAs("owner", { shards, timeoutMs: HANG_MS, shardOf: async () => shardId });
+  const { page } = createBrowserUserRoute("owner", { shards, timeoutMs: HANG_MS, shardOf: async () => shardId });
   const both = new Map([["", ["owner", "eve"]]]);
   assert.deepEqual((await page(request(both), signal)).refused, ["eve"]);
   await assert.rejects(page(request(new Map([["", ["eve"]]])), signal), { code: REFUSED });
@@ -215,7 +215,7 @@ test("only reads for browser clients may ask who is authorized, and for a bounde
   }
   const call = operationCall(shardId, "follow", request(both));
   await assert.rejects(shards.callObject(call, { timeoutMs: HANG_MS }), /only a web server/);
-  await assert.rejects(routeFor("owner", shards, HANG_MS).call(call), /only a web server/);
+  await assert.rejects(createServerCallerRoute("owner", shards, HANG_MS).call(call), /only a web server/);
 });
 
 test("a web server of version 0.3 gets no shared stream, so its browser clients get only their own rows", async (t) => {

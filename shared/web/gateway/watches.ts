@@ -12,11 +12,11 @@ import { OpError } from "../../errors.js";
 import type { Message } from "../../objects/message.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import { decodeWatchAnswer } from "../../objects/watch-codec.js";
-import type { Outlet } from "./outlet.js";
+import type { ServerSubscription } from "./outlet.js";
 import type { Context } from "./route.js";
 
 interface Shared {
-  readonly readers: Set<Outlet>;
+  readonly readers: Set<ServerSubscription>;
   /**
    * Cancels the watch on the hosts. It is undefined after `dropUpstream`, until a reader wakes and opens a new watch.
    */
@@ -34,7 +34,7 @@ export class Watches {
   }
 
   /** Sends the answers of a watched query to one browser. Resolves when the browser has unsubscribed. */
-  async serve(caller: string, { type, key, name, args }: Message, outlet: Outlet): Promise<void> {
+  async serve(caller: string, { type, key, name, args }: Message, outlet: ServerSubscription): Promise<void> {
     const id = createHash("sha256")
       .update(JSON.stringify([caller, type, key, name]))
       .update(args)

@@ -11,7 +11,7 @@ import {
   NO_MEMORY,
   type Plan,
   type PlanMemory,
-  planSliced,
+  planIncrementally,
 } from "../../../master/plan/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
@@ -105,7 +105,7 @@ class Planner {
     const seen = { db: this.#state.view(), detector: this.#detector.view(), reports: this.#reports };
     const view = { ...seen, ...fence, config: this.#config, memory: this.#memory, refusals: new Map(), wallClockMs };
     const shardsToCheck = this.#dirtyShards.shardsToCheck(view, this.#reports.takeChanged());
-    const slices = planSliced(
+    const slices = planIncrementally(
       { ...view, shardsToCheck, waiting: this.#dirtyShards.waiting },
       view.detector.effectiveMs,
       1,

@@ -4,8 +4,8 @@
  */
 
 import type { Histogram } from "hdr-histogram-js";
-import { HostViews, type Placed, votersAtStrength } from "../../../deploy/cli/demo/demo-verify.js";
-import { CREATE_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
+import { HostViews, type RunningVoter, votersIfFullyReplicated } from "../../../deploy/cli/demo/demo-verify.js";
+import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { Deadline } from "../../../deploy/cli/local/wait.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
@@ -103,7 +103,7 @@ async function startShards(bench: RepairBench, { cluster, infos }: Deployment): 
   await until("all hosts are up", async () => {
     return (await control.hosts()).filter((row) => row.state === "up").length === hosts;
   });
-  const request = { key: "bench", app: "kv", voters: VOTERS, timeoutMs: CREATE_MS };
+  const request = { key: "bench", app: "kv", voters: VOTERS, timeoutMs: CREATE_SHARDS_TIMEOUT_MS };
   const shardIds = await until("shards are created", () => control.createShards(count, request));
   const placed = await until("all at strength", async () => atStrength(shardIds, await infos()));
   return placed.map((voters, i) => ({ shardId: shardIds[i] ?? 0, addresses: leaderFirst(voters) }));
@@ -167,10 +167,10 @@ export async function killOne(
 }
 
 /** The voters of each shard; undefined while a shard lacks one. */
-function atStrength(shardIds: readonly number[], infos: readonly NodeHostInfo[]): Placed[][] | undefined {
-  const all: Placed[][] = [];
+function atStrength(shardIds: readonly number[], infos: readonly NodeHostInfo[]): RunningVoter[][] | undefined {
+  const all: RunningVoter[][] = [];
   for (const shardId of shardIds) {
-    const voters = votersAtStrength(shardId, VOTERS, infos);
+    const voters = votersIfFullyReplicated(shardId, VOTERS, infos);
     if (typeof voters === "string") return undefined;
     all.push(voters);
   }
@@ -187,7 +187,7 @@ export async function caughtUp(shardIds: readonly number[], infos: () => Promise
   });
 }
 
-function leaderFirst(voters: readonly Placed[]): string[] {
+function leaderFirst(voters: readonly RunningVoter[]): string[] {
   const order = [...voters].sort((a, b) => Number(b.replica.isLeader) - Number(a.replica.isLeader));
   return order.map((one) => one.address);
 }

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { connect, type ObjectClient } from "../../../nodehost/objects.js";
 import { slotOf } from "../../../shared/codec/slots.js";
-import { appWith, type ObjectStorage } from "../../../shared/types/storage.js";
+import { appNameForStorage, type ObjectStorage } from "../../../shared/types/storage.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import { aligned, shown } from "../accounts/report.js";
@@ -75,7 +75,7 @@ export async function measurePause(options: PauseOptions): Promise<Pause> {
     await cluster.startBroker();
     await cluster.startMasters(1);
     await cluster.startHosts(3);
-    const app = appWith("pages", options.storage);
+    const app = appNameForStorage("pages", options.storage);
     await eventually("the keyspace", () => cluster.control.createKeyspace("main", { app, shards: 3 }));
     await cluster.control.waitForKeyspace("main", PATIENT);
     const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);

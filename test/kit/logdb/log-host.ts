@@ -16,7 +16,7 @@ import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb, type WalLogDbOptions } from "../../../nodehost/logdb/wal-open.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { BOOTSTRAP, generator, hard, makeBlock } from "../../../nodehost/testkit/logdb/support.js";
+import { BOOTSTRAP, generator, hardStateOf, makeBlock } from "../../../nodehost/testkit/logdb/support.js";
 import type { FatalStorageError } from "../../../shared/errors.js";
 import { readWhole } from "../../../shared/files/port.js";
 import { ManualClock } from "../manual-clock.js";
@@ -96,11 +96,11 @@ export class Host {
 }
 
 export function create(key: ReplicaKey): LogUpdate {
-  return { ...key, bootstrap: BOOTSTRAP, hardState: hard(1, 0) };
+  return { ...key, bootstrap: BOOTSTRAP, hardState: hardStateOf(1, 0) };
 }
 
 export function entry(key: ReplicaKey, index: number, bytes = 0): LogUpdate {
-  return { ...key, blocks: [makeBlock(key.shardId, index, 1, { bytes })], hardState: hard(1, index - 1) };
+  return { ...key, blocks: [makeBlock(key.shardId, index, 1, { bytes })], hardState: hardStateOf(1, index - 1) };
 }
 
 /** Appends two entries for each of A, B and C, with one frame per entry. */

@@ -9,7 +9,7 @@ import { Raft } from "../../../nodehost/raft/raft.js";
 import type {
   Dropped,
   Output,
-  PromotionEnd,
+  PromotionResult,
   RaftConfig,
   RaftUpdate,
   ReadState,
@@ -18,7 +18,7 @@ import type {
 } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
-import { BlockBuilder, type EntryBlock, EntryType, entriesOf, singleBody } from "../../../shared/raft/block.js";
+import { BlockBuilder, type EntryBlock, EntryType, entriesOf, singleEntryBody } from "../../../shared/raft/block.js";
 import { decodeConfigChange, encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import { type Message, MessageType, type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
@@ -50,7 +50,7 @@ export class TestNode {
   removed: Output["removed"];
   leaders: string[] = [];
   transfers: TransferResult[] = [];
-  promotions: PromotionEnd[] = [];
+  promotions: PromotionResult[] = [];
   inspection: Inspection | undefined;
 
   constructor(id: ReplicaId, disk: Disk, raft: Raft) {
@@ -345,7 +345,7 @@ export class Net {
     const target = kind === "remove" ? "" : `h${replicaId}`;
     const cmd = encodeConfigChange({ kind, replicaId, target, expectedConfigChangeIndex: 0, bootstrap: false });
     const key = { replicaId: id, incarnation: 1, sequence: this.#sequence };
-    this.node(id).raft.propose(singleBody(EntryType.ConfigChange, key, cmd), this.nowMs);
+    this.node(id).raft.propose(singleEntryBody(EntryType.ConfigChange, key, cmd), this.nowMs);
   }
 
   read(id: ReplicaId): number {

@@ -10,7 +10,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
-import type { Machine, RsmSink, SnapshotStore } from "../../../nodehost/rsm/types.js";
+import type { RsmSink, SnapshotStore, StateMachineWithKind } from "../../../nodehost/rsm/types.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
@@ -213,7 +213,10 @@ export interface Rig {
   readonly disk: SimDisk;
 }
 
-export function rig(of: Machine | ((disk: SimDisk) => Machine), disk: SimDisk = new SimDisk()): Rig {
+export function rig(
+  of: StateMachineWithKind | ((disk: SimDisk) => StateMachineWithKind),
+  disk: SimDisk = new SimDisk(),
+): Rig {
   const machine = typeof of === "function" ? of(disk) : of;
   const sink = new RecordingSink();
   const clock = { ms: 0 };

@@ -1,7 +1,7 @@
 /** The callers of errands.ts: clients that make random calls, and the visitors of sessions that expire in a downtime. */
 import { isOpError } from "../../../nodehost/index.js";
 import type { Random } from "../../../shared/env/env.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import type { History, Look } from "./errand-history.js";
 import { IMMORTAL, ledgerOf, MAIL, MORTAL, type Note, TIMERS } from "./errands.js";
 import { DOWNTIME_MS, type DowntimeHooks } from "./object-faults.js";
@@ -49,7 +49,7 @@ export class ErrandClients implements DowntimeHooks {
 
   async readAll(): Promise<Pick<History, "ledgers" | "lives" | "looks">> {
     const read = async (key: string) =>
-      returnedBy(await this.#objects.call(key, "state")) as { life: number; notes: Note[] };
+      unwrapAnswer(await this.#objects.call(key, "state")) as { life: number; notes: Note[] };
     const ledgers = [...this.keys, ...TELLERS].map(async (key) => [key, (await read(ledgerOf(key))).notes] as const);
     const lives = this.keys.map(async (key) => [key, (await read(key)).life] as const);
     return {
@@ -94,7 +94,7 @@ export class ErrandClients implements DowntimeHooks {
       const answer = await (way === "query"
         ? objects.call(key, "life", [], host)
         : objects.watchOnce(key, "life", host));
-      this.looks.push({ key, calledMs, life: Number(returnedBy(answer)) });
+      this.looks.push({ key, calledMs, life: Number(unwrapAnswer(answer)) });
     }
   }
 

@@ -6,7 +6,7 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
 import { collection, defineObject } from "../../../nodehost/objects.js";
-import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
+import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import { ObjectShards } from "../../kit/object-shards.js";
 import { kvPut } from "./sim-cluster.js";
 
@@ -21,7 +21,7 @@ async function liveBytes(): Promise<number> {
   return getHeapStatistics().used_heap_size;
 }
 
-function heapOf({ heapBytes, cache }: MachineMemory): number {
+function heapOf({ heapBytes, cache }: StateMachineMemory): number {
   return heapBytes + (cache?.bytes ?? 0);
 }
 

@@ -5,7 +5,7 @@ import { encodeKvCommand, kvApp, kvBytes } from "../../../nodehost/apps/index.js
 import type { KvMachine } from "../../../nodehost/apps/kv/kv.js";
 import { type App, noOpSession } from "../../../nodehost/index.js";
 import { pause, silentLogger } from "../../../shared/env/env.js";
-import { type MachineMemory, MEMORY_USE } from "../../../shared/types/heap.js";
+import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
 import { kvPut, SHARD, SimCluster } from "./sim-cluster.js";
 import { SimHeap } from "./sim-heap.js";
 
@@ -95,7 +95,7 @@ test("a heap that the application has filled stops no shard, and is not collecte
 });
 
 /** Its machines report this in the place of what their pairs take of the heap. */
-function reporting(app: App, use: (pairBytes: number) => Partial<MachineMemory>): App {
+function reporting(app: App, use: (pairBytes: number) => Partial<StateMachineMemory>): App {
   if (app.kind !== "concurrent") assert.fail();
   const create: typeof app.create = (shardId, id) => {
     const machine = app.create(shardId, id) as KvMachine;

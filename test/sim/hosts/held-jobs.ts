@@ -4,7 +4,7 @@ import { isEffect } from "../../../nodehost/objects/state/task.js";
 import type { EffectTask } from "../../../nodehost/objects/state/task-store.js";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectOptions } from "../../../shared/objects/definition.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { VirtualWorld } from "../../kit/virtual-world.js";
 import type { SimCluster } from "./sim-cluster.js";
@@ -109,6 +109,6 @@ export class HeldJobs {
   /** Waits until all work has ended and the replicas are equal, and returns what `done` and `failed` have noted. */
   async end(key: string): Promise<string> {
     await this.objects.settle();
-    return String(returnedBy(await this.world.until(this.objects.call(key, "log"))));
+    return String(unwrapAnswer(await this.world.until(this.objects.call(key, "log"))));
   }
 }

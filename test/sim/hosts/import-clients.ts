@@ -16,7 +16,7 @@ import { wasSplit } from "../../../shared/client/objects/successors.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { all } from "../../kit/data-model.js";
 import { corrected, definePurse, EMPTY_PURSE, type ImporterPort, importerOf, overdueRing } from "../../kit/purses.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -143,7 +143,7 @@ export class ImportClients {
   }
 
   async #call(key: string, name: string, args: unknown[] = []): Promise<unknown> {
-    return returnedBy(
+    return unwrapAnswer(
       await this.#objects.send({ ...this.#objects.callOf(key, name, args), type: "purse" }, this.#int(3)),
     );
   }

@@ -3,12 +3,12 @@
  * Raft.
  */
 import { Readable } from "node:stream";
-import { type CutPort, cutKeyspace } from "../../../master/backup/keyspace-cut.js";
-import { copiedPayload } from "../../../nodehost/backups.js";
+import { type ConsistentCutCalls, pinConsistentCut } from "../../../master/backup/keyspace-cut.js";
+import { rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
 import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
 import type { ObjectDefinition } from "../../../nodehost/objects.js";
 import type { Env } from "../../../shared/env/env.js";
-import { operateWith } from "../../../shared/objects/operations.js";
+import { createOperationCaller } from "../../../shared/objects/operations.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { ObjectShards, snapshotOf } from "../../kit/object-shards.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -33,8 +33,8 @@ export interface Backup {
 export async function backUp(objects: SimObjects, registry: SimRegistry): Promise<Backup | undefined> {
   const { cluster } = objects;
   const { ranges } = registry;
-  const operate = operateWith((call) => objects.attempt(cluster.world.random.int(3), call));
-  const port: CutPort<Pinned> = {
+  const operate = createOperationCaller((call) => objects.attempt(cluster.world.random.int(3), call));
+  const port: ConsistentCutCalls<Pinned> = {
     hold: (shardId, hold) => operate(shardId, "hold", hold),
     release: (shardId, id) => operate(shardId, "release", { id }),
     async pin(shardId) {
@@ -45,7 +45,7 @@ export async function backUp(objects: SimObjects, registry: SimRegistry): Promis
       return { chunks: await registry.unless(() => cluster.machine(number).host !== host, saved), close() {} };
     },
   };
-  const cut = await cutKeyspace(
+  const cut = await pinConsistentCut(
     cluster.env,
     port,
     ranges.map(({ shardId }) => shardId),
@@ -62,7 +62,7 @@ export async function restore({ ranges, pins }: Backup, moduleOf: (env: Env) => 
   copy.level = FEATURE_LEVEL;
   copy.shardOf = (key) => shardIn(ranges, key) + COPY_OFFSET;
   for (const [shardId, { chunks }] of pins) {
-    const snapshot = await Readable.from(copiedPayload(Readable.from(chunks), shardIds)).toArray();
+    const snapshot = await Readable.from(rewriteSnapshotForRestore(Readable.from(chunks), shardIds)).toArray();
     await copy.restart(shardId + COPY_OFFSET, { snapshot });
   }
   for (const shardId of shardIds.values()) await copy.operate(shardId, "resume", undefined);

@@ -1,7 +1,7 @@
 /** Calls of objects that reach a simulated host together, as those of a block do. */
 import assert from "node:assert/strict";
 import type { AttachedObjects } from "../../../nodehost/api/host-calls.js";
-import type { CallBatch, ObjectAnswer, ObjectCall, Positioned } from "../../../shared/objects/port.js";
+import type { BatchCallRef, CallBatch, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 
 interface Caller {
   resolve(answer: ObjectAnswer): void;
@@ -41,7 +41,7 @@ export class SimBatch implements CallBatch {
     this.#end(position).reject(error);
   }
 
-  async lookUp<Query extends Positioned>(
+  async lookUp<Query extends BatchCallRef>(
     queries: Iterable<Query>,
     find: (query: Query) => ObjectAnswer,
   ): Promise<void> {

@@ -1,5 +1,5 @@
 /** Stands in for the agents of simulated hosts in a split: each makes its replicas of the children from its own parent. */
-import { createChildren } from "../../../nodehost/agent/split-requests.js";
+import { createChildReplicas } from "../../../nodehost/agent/split-requests.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { envOf } from "../../../nodehost/objects/host.js";
 import { defined } from "../../../shared/assert.js";
@@ -91,7 +91,7 @@ export class SimChildren {
     if (fate === "open") {
       const on = { host, apps: new Map([[app.name, app]]), env: envOf(host) };
       const order = { kind: "createChildren", replicaId: 0, parentShardId, splitId, settings: SETTINGS } as const;
-      return await createChildren(on, { ...order, children });
+      return await createChildReplicas(on, { ...order, children });
     }
     // A host that has missed the split gets a snapshot from the leader.
     for (const { shardId, replicaId } of children.filter((child) => host.machineOf(child.shardId) === undefined)) {

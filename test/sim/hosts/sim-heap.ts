@@ -1,7 +1,7 @@
 /** The heap of a simulated process: what its kv machines hold, and what a test adds. */
 import type { App } from "../../../nodehost/rsm/index.js";
 import type { Env, Heap } from "../../../shared/env/env.js";
-import { type HeapUser, MEMORY_USE } from "../../../shared/types/heap.js";
+import { MEMORY_USE, type MemoryReportingStateMachine } from "../../../shared/types/heap.js";
 
 /** The machines take this much more than they estimate. */
 const ESTIMATE_ERROR = 1.08;
@@ -17,7 +17,7 @@ export class SimHeap implements Heap {
   process?: NonNullable<Heap["process"]>;
   readonly #limitBytes: number;
   readonly #timers: Env["timers"];
-  readonly #machines = new Map<HeapUser, number>();
+  readonly #machines = new Map<MemoryReportingStateMachine, number>();
   readonly #listeners = new Set<(liveBytes: number) => void>();
   #collectedBytes = 0;
   #usedBytes = 0;
@@ -38,10 +38,10 @@ export class SimHeap implements Heap {
       if (machine instanceof Promise) throw new TypeError("only machines that are created at once are supported");
       const close = machine.close.bind(machine);
       machine.close = () => {
-        this.#machines.delete(machine as HeapUser);
+        this.#machines.delete(machine as MemoryReportingStateMachine);
         return close();
       };
-      this.#machines.set(machine as HeapUser, shardId);
+      this.#machines.set(machine as MemoryReportingStateMachine, shardId);
       return machine;
     };
     return { ...app, create };

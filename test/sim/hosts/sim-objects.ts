@@ -19,7 +19,7 @@ import {
 import { defined } from "../../../shared/assert.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
-import { operateWith } from "../../../shared/objects/operations.js";
+import { createOperationCaller } from "../../../shared/objects/operations.js";
 import { isOperationCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
@@ -84,7 +84,7 @@ export class SimObjects {
   readonly cluster: SimCluster;
   /** The version of the application with which each host starts. */
   readonly versions = [1, 1, 1];
-  readonly operate = operateWith((call) => this.send(call));
+  readonly operate = createOperationCaller((call) => this.send(call));
   readonly #keyspace: SimKeyspace | undefined;
   readonly #module: Module;
   readonly #options: SimObjectsOptions;

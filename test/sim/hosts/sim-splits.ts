@@ -8,7 +8,7 @@
  */
 import assert from "node:assert/strict";
 import { defined } from "../../../shared/assert.js";
-import { type Operations, operateWith, operationCall } from "../../../shared/objects/operations.js";
+import { createOperationCaller, type Operations, operationCall } from "../../../shared/objects/operations.js";
 import { FIRST_CHILD, type Incident } from "./object-faults.js";
 import { type Birth, SimChildren } from "./sim-children.js";
 import { SHARDS, type SimKeyspace, type SimObjects } from "./sim-objects.js";
@@ -174,7 +174,7 @@ export class SimSplits {
     const late = objects.pause(random.int(LATE_MS)).then(() => objects.deliver(operationCall(shardId, name, order)));
     // Nobody waits for its answer.
     this.#background.push(late.catch(() => {}));
-    return operateWith((call) => objects.send(call, random.int(HOSTS.length)))(shardId, name, order);
+    return createOperationCaller((call) => objects.send(call, random.int(HOSTS.length)))(shardId, name, order);
   }
 
   #inBackground(work: Promise<unknown>): void {

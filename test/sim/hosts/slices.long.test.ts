@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
 import { envOf } from "../../../nodehost/objects/host.js";
-import { HASH_IN_STEPS, type NextStep, type Sliced } from "../../../shared/scheduling/sliced.js";
+import { HASH_IN_STEPS, type NextStep, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { SimCluster, type SimMachine } from "./sim-cluster.js";
 
 const SHARDS = [1, 2, 3, 4, 5, 6];
@@ -57,7 +57,7 @@ for (const { rttMs, electionTicks, roundsMs, least } of CASES) {
         machine.block(roundMs * (0.95 + 0.1 * world.random.next()));
         timers.soon(round);
       };
-      function* work(): Sliced<number> {
+      function* work(): SteppedComputation<number> {
         let usedMs = 0;
         for (; now() < endMs; usedMs += 1) yield machine.block(1);
         return usedMs / (endMs - beganMs);

@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { orderShard, type SplitHost } from "../../../nodehost/agent/split-requests.js";
+import { runSplitPhaseRequest, type SplitRequestContext } from "../../../nodehost/agent/split-requests.js";
 import { createSplitHooks } from "../../../nodehost/objects/admin/split-orders.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { Slicer } from "../../../shared/scheduling/slicer.js";
+import { TimeSlicer } from "../../../shared/scheduling/slicer.js";
 import { ELSEWHERE, SplitShards } from "../../kit/split-shards.js";
 
 const Box = defineObject("box", {
@@ -21,12 +21,12 @@ const Box = defineObject("box", {
 
 function freeze(shards: SplitShards): Promise<void> {
   const { env, world } = shards;
-  const splits = createSplitHooks({ machineOf: () => shards.machine(), slicer: new Slicer(env, 500) }, () =>
+  const splits = createSplitHooks({ machineOf: () => shards.machine(), slicer: new TimeSlicer(env, 500) }, () =>
     shards.replica().backlog(),
   );
   const objects = { splits, call: (call: ObjectCall) => shards.replica().calls.call(call, {}) };
-  const on = { env, host: { objects } } as unknown as SplitHost;
-  return world.until(orderShard(on, 1, { kind: "freeze", replicaId: 1, splitId: 1 }));
+  const on = { env, host: { objects } } as unknown as SplitRequestContext;
+  return world.until(runSplitPhaseRequest(on, 1, { kind: "freeze", replicaId: 1, splitId: 1 }));
 }
 
 test("a shard stays open while another shard does not accept its messages, and is sealed once it does", async () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { replicaIdOf } from "./object-faults.js";
 import { SimObjects } from "./sim-objects.js";
 import { shardIn } from "./sim-registry.js";
@@ -22,7 +22,7 @@ for (const newHosts of [0, 2]) {
     const objects = await SimObjects.open(1, counterOf(1), { keyspace: splits.attach });
     const { cluster } = objects;
     const { world } = cluster;
-    const count = async () => returnedBy(await world.until(objects.call("a", "count")));
+    const count = async () => unwrapAnswer(await world.until(objects.call("a", "count")));
     const upgrade = async (number: number): Promise<void> => {
       await world.until(objects.stop(number));
       await world.until(objects.reopen(number, counterOf(2)));

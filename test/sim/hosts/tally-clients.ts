@@ -9,8 +9,8 @@
 import assert from "node:assert/strict";
 import { encodeValue, type ObjectAnswer } from "../../../nodehost/objects.js";
 import { hasReason } from "../../../shared/errors.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
-import { operateWith } from "../../../shared/objects/operations.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
+import { createOperationCaller } from "../../../shared/objects/operations.js";
 import { decodeIndexValue } from "../../../shared/objects/order.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -75,7 +75,7 @@ export class TallyClients {
   async check(): Promise<void> {
     this.#left.abort();
     if (this.#problems.length > 0) throw this.#problems[0];
-    const all = await checkMessages((key) => this.#call(key, "all", []).then(returnedBy));
+    const all = await checkMessages((key) => this.#call(key, "all", []).then(unwrapAnswer));
     for (const [key, { state, log }] of all) {
       const found = log.flatMap((row) => (row.kind === "hear" ? [] : `${row.kind} ${row.token}`));
       assert.deepEqual(found.sort(), this.#expected.get(key)?.sort(), `all work of ${key} counts once`);
@@ -96,7 +96,7 @@ export class TallyClients {
     const entries = own.length + TILL_INDEXES * (machine?.counts().get("till") ?? 0);
     assert.deepEqual(machine?.data.rowCounts(), { rows, entries }, `shard ${shardId} has only its rows`);
     assert.equal(machine?.data.timers.count, 0, `shard ${shardId} has no timer left`);
-    const operate = operateWith((call) => this.#objects.send({ ...call, caller: CALLER }));
+    const operate = createOperationCaller((call) => this.#objects.send({ ...call, caller: CALLER }));
     const { found } = await operate(shardId, "find", {
       type: Tally.name,
       index: "group",
@@ -124,14 +124,14 @@ export class TallyClients {
     const before = this.#known.get(key) ?? { count: 0, index: 0 };
     const call = { ...objects.callOf(key, "add", [token]), type: Tally.name, caller: CALLER };
     const answer = await objects.send(call);
-    const [count, { index }] = [Number(returnedBy(answer)), answer];
+    const [count, { index }] = [Number(unwrapAnswer(answer)), answer];
     this.#expected.get(key)?.push(`add ${token}`);
     assert.ok(count > before.count, `a command of ${key} has run on a stale state`);
     assert.ok(index > before.index, `the revision of ${key} goes back`);
     if (count > (this.#known.get(key)?.count ?? 0)) this.#known.set(key, { count, index });
     const repeat = async (): Promise<void> => {
       const again = await objects.send({ ...call, shardId: shardIn(this.#registry.anyRanges(), key) });
-      assert.equal(returnedBy(again), count, `a repeated call of ${key} runs again`);
+      assert.equal(unwrapAnswer(again), count, `a repeated call of ${key} runs again`);
     };
     const repeated = objects.pause(objects.cluster.world.random.int(REPEAT_MS)).then(repeat);
     this.#repeats.push(repeated.catch((error: unknown) => this.#problems.push(error)));
@@ -139,7 +139,7 @@ export class TallyClients {
 
   async #read(key: string): Promise<void> {
     const before = this.#known.get(key)?.count ?? 0;
-    assert.ok(Number(returnedBy(await this.#call(key, "count", []))) >= before, `a read of ${key} is stale`);
+    assert.ok(Number(unwrapAnswer(await this.#call(key, "count", []))) >= before, `a read of ${key} is stale`);
   }
 
   /** As a released client does it, which takes its list of shards once. */
@@ -175,7 +175,7 @@ export class TallyClients {
       query,
       this.#left.signal,
     )) {
-      const count = Number(returnedBy(decodeWatchAnswer(value, index)));
+      const count = Number(unwrapAnswer(decodeWatchAnswer(value, index)));
       assert.ok(count >= (this.#watched.get(key) ?? 0) && index >= lastIndex, `the watch of ${key} goes back`);
       this.#watched.set(key, count);
       lastIndex = index;

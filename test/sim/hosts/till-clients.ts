@@ -12,10 +12,10 @@
 import assert from "node:assert/strict";
 import { isOpError } from "../../../nodehost/index.js";
 import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
-import type { Stored } from "../../../nodehost/objects/state/stored-object.js";
+import type { StoredObject } from "../../../nodehost/objects/state/stored-object.js";
 import { awaitsVersion } from "../../../nodehost/objects/state/task-store.js";
 import { hasReason } from "../../../shared/errors.js";
-import { returnedBy } from "../../../shared/objects/handle.js";
+import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import type { Situation } from "./errand-history.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -157,14 +157,14 @@ export class TillClients {
   async #call(key: string, name: string, args: unknown[]): Promise<unknown> {
     const objects = this.#objects;
     const call = { ...objects.callOf(key, name, args), type: "till" };
-    return returnedBy(await objects.send(call, objects.cluster.world.random.int(3)));
+    return unwrapAnswer(await objects.send(call, objects.cluster.world.random.int(3)));
   }
 }
 
 /** The index has each till's total, in a unit that is `factor` times smaller than that of version 1. */
 function checkIndex(machine: ShardMachine, name: string, factor: number): void {
   for (const key of machine.keys("till", undefined, 1_000)) {
-    const stored = machine.find("till", key) as Stored & { readonly state: { readonly total: number } };
+    const stored = machine.find("till", key) as StoredObject & { readonly state: { readonly total: number } };
     const expected = (stored.state.total * factor) / factorOf(stored.version);
     assert.equal(machine.data.valuesOf(stored)[name], expected, `the index "${name}" has the value of ${key}`);
   }

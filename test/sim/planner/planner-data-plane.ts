@@ -4,10 +4,10 @@
  * Forbidden events are collected in `violations`.
  */
 
-import { MasterState, type ShardRecord, type ShardSpec, targetOf as stepTarget } from "../../../master/db/index.js";
+import { MasterState, type ShardRecord, type ShardSpec, stepTargetOf as stepTarget } from "../../../master/db/index.js";
 import { deriveTiming } from "../../../master/detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../../../master/plan/index.js";
-import { fits, parseRules } from "../../../master/plan/placement/placement-rules.js";
+import { matchesHostFilters, parseRules } from "../../../master/plan/placement/placement-rules.js";
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
 import {
   type ApplyTrouble,
@@ -486,7 +486,8 @@ export class WorldModel {
     const { groups, cover } = parseRules(spec.placement).rules;
     let wanted = groups.length === 0 ? spec.nonVotings : groups.reduce((sum, group) => sum + group.count, 0);
     for (const host of this.state.hosts.values()) {
-      const covered = cover.some((filters) => fits(host, filters)) && ![...m.voters.values()].includes(host.hostId);
+      const covered =
+        cover.some((filters) => matchesHostFilters(host, filters)) && ![...m.voters.values()].includes(host.hostId);
       if (covered && !host.draining && this.hosts.get(host.hostId)?.up === true) wanted += 1;
     }
     return wanted;

@@ -2,7 +2,7 @@
  * The global truth of a run, outside of all nodes: which entries are committed, the state hash at each index, which
  * snapshots exist, which requests were made and answered. Nodes crash and forget; the ledger never does.
  */
-import type { PromotionEnd } from "../../../nodehost/raft/types.js";
+import type { PromotionResult } from "../../../nodehost/raft/types.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
 import { FaultCounts } from "./fault-counts.js";
@@ -59,7 +59,7 @@ export class Ledger {
   /** Snapshot contents by directory name (model-disk.ts). */
   readonly snapshots = new Map<string, MachineState>();
 
-  promotionsEnded(ends: readonly PromotionEnd[]): void {
+  promotionsEnded(ends: readonly PromotionResult[]): void {
     for (const { reason } of ends) {
       if (reason === undefined) this.promoted += 1;
       else this.promotionsGivenUp += 1;

@@ -4,7 +4,7 @@
  * which keeps applying cheap.
  */
 
-import { plainEntriesOf } from "../../../nodehost/rsm/index.js";
+import { decompressedEntriesOf } from "../../../nodehost/rsm/index.js";
 import type { Result } from "../../../nodehost/rsm/state-machine.js";
 import { EntryBlock, type EntrySession, EntryType } from "../../../shared/raft/block.js";
 import { decodeConfigChange } from "../../../shared/raft/membership-codec.js";
@@ -59,7 +59,7 @@ export class BlockDecoder {
         ? block
         : new EntryBlock(block.bytes, block.term, block.hasConfigChange, base, clip);
     const entries: DecodedEntry[] = [];
-    for (const { type, key, cmd, term, session } of plainEntriesOf(all)) {
+    for (const { type, key, cmd, term, session } of decompressedEntriesOf(all)) {
       let print = mix(mix(type, term), key.sequence);
       print = mix(print, key.replicaId * 8192 + key.incarnation);
       for (const byte of cmd) print = mix(print, byte);

@@ -5,7 +5,7 @@
  * Pulses are lost, delayed and reordered like messages. None are sent if `quiesceAfterMs` is 0.
  */
 
-import type { MemberHost } from "../../../nodehost/raft/types.js";
+import type { MemberHostLiveness } from "../../../nodehost/raft/types.js";
 import type { ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import type { Pulse, PulsePort, SimNode, World } from "./model.js";
@@ -51,7 +51,7 @@ export class PulseWatch implements PulsePort {
     return this.#notified;
   }
 
-  #hostOf(id: ReplicaId): MemberHost {
+  #hostOf(id: ReplicaId): MemberHostLiveness {
     const heard = this.#heard.get(id);
     if (heard === undefined || heard.silent || this.#node.clock() - heard.atMs >= this.#timeoutMs) return "silent";
     return heard.epoch === 0 ? "heard" : "watching";

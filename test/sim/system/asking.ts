@@ -2,7 +2,7 @@
  * The API ports of the simulated hosts, as far as masters use them to probe silent hosts. They obey network partitions.
  */
 import type { TransferLeaders } from "../../../master/loop/api-transfers.js";
-import type { AskHost } from "../../../master/loop/silent-hosts.js";
+import type { ProbeSilentHost } from "../../../master/loop/silent-hosts.js";
 import { ASK_MS, RELAY_MS } from "../../../shared/client/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -29,7 +29,7 @@ export function answers({ cluster, deadSince }: Machines, from: number, to: numb
   );
 }
 
-export function askHostFrom(system: Machines, master: number, env: Env): AskHost {
+export function askHostFrom(system: Machines, master: number, env: Env): ProbeSilentHost {
   return async ({ hostId }, via, signal) => {
     const target = system.numberOf(hostId);
     const relay = via === undefined ? undefined : system.numberOf(via.hostId);

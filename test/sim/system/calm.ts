@@ -7,7 +7,7 @@
  */
 
 import type { ShardRecord, ShardSpec } from "../../../master/db/index.js";
-import { hasPlanner } from "../../../master/plan/index.js";
+import { usesPlannerModule } from "../../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
 import { type Ledger, textOf } from "./ledger.js";
@@ -60,7 +60,7 @@ function whyShardNotWhole(
 /** Reports voters that share a zone although another zone has no voter, and a running host that is not drained. */
 function badlySpread(system: SimSystem, spec: ShardSpec, hosts: readonly HostId[]): string {
   // Only balancing moves replicas to a better zone; without it the initial placement may remain.
-  if (hasPlanner(spec) || system.options.zones === 0 || !system.options.balance) return "";
+  if (usesPlannerModule(spec) || system.options.zones === 0 || !system.options.balance) return "";
   const known = system.leader()?.master.store.view().hosts;
   const up = system.hostMachines
     .filter(({ host, number }) => host !== undefined && known?.get(system.hostIdOf(number))?.draining !== true)
@@ -107,7 +107,7 @@ export function canBeRelieved(sight: CalmSight, number: number, gone: number | u
   const { system } = sight;
   const others = system.hostMachines.filter((other) => other.number !== number && other.number !== gone);
   const fits = ({ spec }: ShardRecord): boolean =>
-    !hasPlanner(spec) && spec.voters + spec.nonVotings <= Math.min(3, others.length);
+    !usesPlannerModule(spec) && spec.voters + spec.nonVotings <= Math.min(3, others.length);
   const hasMate = others.some((other) => system.zoneOf(other.number) === system.zoneOf(number));
   return hasMate && records(sight)?.every(fits) === true;
 }
@@ -176,7 +176,7 @@ export function movedTooMuch(
   for (const { shardId, spec } of records(sight) ?? []) {
     const need = needs.get(shardId);
     // The last answer of the planner module may outlive the faults.
-    if (need === undefined || hasPlanner(spec)) continue;
+    if (need === undefined || usesPlannerModule(spec)) continue;
     const onFailing = need.others.filter((hostId) => failing.has(hostId)).length;
     // An order that was under way when the faults ended.
     const ordered = (sight.system.leader()?.master.store.view().history ?? []).filter(

@@ -1,8 +1,11 @@
-/** HTTP callers that hang up under overload. The gateways are the real `HangUps` in front of real clients. */
+/**
+ * HTTP callers that hang up under overload. The gateways are the real `CallerTimeoutEstimator` in front of real
+ * clients.
+ */
 import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
-import { HangUps } from "../../../nodehost/objects/http/hang-ups.js";
+import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/hang-ups.js";
 import { connectWith } from "../../../shared/client/objects/connect.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
@@ -20,7 +23,7 @@ const WAIT_MS = 2_000;
 async function openGateway(run: LoadRun): Promise<(number: number) => Request> {
   const { world, apiAddresses, cluster } = run.system;
   const client = await connectWith(run.system.clientAccess(), apiAddresses, {});
-  const hangUps = new HangUps(() => world.nowMs, { droppedHttpCalls: 0 }, 10_000);
+  const hangUps = new CallerTimeoutEstimator(() => world.nowMs, { droppedHttpCalls: 0 }, 10_000);
   return (number) => {
     const key = `key${number}`;
     const connection = new PassThrough();

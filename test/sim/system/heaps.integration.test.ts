@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { capacityNotes, forecastDrain } from "../../../master/plan/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
-import { atOnce } from "../../../shared/scheduling/sliced.js";
+import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { volume } from "../../kit/volume.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
@@ -32,7 +32,7 @@ async function filled(options: SystemOptions, sizeOf: (shardId: number) => numbe
   };
   return {
     ...{ run, system, world, view, shardIds, membersOf, restart },
-    notes: () => atOnce(capacityNotes(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
+    notes: () => runAllSteps(capacityNotes(view(), loop().lastPlan ?? assert.fail())).heap.lines.join("\n"),
     degraded: () => loop().lastPlan?.unhealthyShards,
     shareOf: (number: number) => {
       const heap = system.heaps.get(number) ?? assert.fail();

@@ -3,7 +3,7 @@
  * counts in one object, which tells its neighbour of every step. Calls and messages go through the real object client.
  */
 
-import { type KeyspaceRecord, openSplits, slotsOf } from "../../../master/db/index.js";
+import { type KeyspaceRecord, openSplits, slotRangesOfKeyspace } from "../../../master/db/index.js";
 import { explainGrowth } from "../../../master/plan/index.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
@@ -182,7 +182,7 @@ export class SimKeyspace {
       const record: KeyspaceRecord | undefined = store.view().keyspaces.get(NAME);
       if (record === undefined || record.ranges.some(({ shardId }) => shardId === 0)) continue;
       if (record.ranges.length <= this.#newestRanges.length) continue;
-      this.#newestRanges = slotsOf(record).map(([shardId, slots]) => ({ shardId, ...slots }));
+      this.#newestRanges = slotRangesOfKeyspace(record).map(([shardId, slots]) => ({ shardId, ...slots }));
     }
     return this.#newestRanges;
   }

@@ -5,7 +5,7 @@
  *
  * The manual also says which hosts may keep their replicas. `mustLeave` has those limits, and nothing else is excused.
  */
-import { type ShardRecord, targetOf } from "../../../master/db/index.js";
+import { type ShardRecord, stepTargetOf } from "../../../master/db/index.js";
 import { waitsText } from "../../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf, quorumSize } from "../../../shared/types/membership.js";
@@ -110,7 +110,7 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   if (m === undefined) return "it does not exist";
   // A move behind a thin line may crawl on, because the shard has all its members meanwhile.
   const operation = system.leader()?.master.store.view().operations.get(operationId);
-  const target = operation?.kind === "move" ? targetOf(operation, "join") : undefined;
+  const target = operation?.kind === "move" ? stepTargetOf(operation, "join") : undefined;
   const ends = target === undefined ? [] : [system.numberOf(target.hostId), ledger.leaderOf(shardId) ?? -1];
   const isThin = ends.some((number) => faults.get(number)?.kind === "thinLine");
   const crawling = isThin && m.nonVotings.has(target?.replicaId ?? 0) ? target?.replicaId : undefined;

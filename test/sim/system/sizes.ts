@@ -11,8 +11,8 @@ import type { App } from "../../../nodehost/rsm/index.js";
 import type { SimOperation } from "../../../nodehost/testkit/files/sim-files.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import type { DiskSpace } from "../../../shared/files/port.js";
-import { keptFreeBytes } from "../../../shared/types/disk-state.js";
-import { type HeapUser, MEMORY_USE } from "../../../shared/types/heap.js";
+import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
+import { MEMORY_USE, type MemoryReportingStateMachine } from "../../../shared/types/heap.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
@@ -57,7 +57,7 @@ export function drawSizes({ seed, hosts, downAfterMs }: SystemOptions): Partial<
 
 /** Tells the host how much room it has. Only a host on a real directory looks by itself. */
 export function showDisk(host: NodeHost, { freeBytes, sizeBytes }: DiskSpace): void {
-  const roomBytes = Math.max(0, freeBytes - keptFreeBytes(sizeBytes));
+  const roomBytes = Math.max(0, freeBytes - reservedFreeBytes(sizeBytes));
   host.capacity.setDisk({ reserve: roomBytes > 0 ? "whole" : "inUse", roomBytes, logRoomBytes: roomBytes });
 }
 
@@ -113,7 +113,7 @@ export class SimSizes {
     const create: typeof app.create = (shardId, replicaId) => {
       const machine = app.create(shardId, replicaId);
       if (machine instanceof Promise) throw new TypeError("only machines that are created at once are supported");
-      const realUse = (machine as HeapUser)[MEMORY_USE]?.bind(machine);
+      const realUse = (machine as MemoryReportingStateMachine)[MEMORY_USE]?.bind(machine);
       const realBytes = (): number => realUse?.().heapBytes ?? 0;
       const emptyBytes = realBytes();
       const { bytes, growth } = this.#options.shards[shardId - 1] ?? NEW_SHARD;

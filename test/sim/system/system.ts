@@ -4,10 +4,10 @@
  * store, network, broker and clock are simulated.
  */
 
-import { PlannerRounds, type PlannerRunner } from "../../../master/api/index.js";
+import { PlannerModulePoller, type PlannerRunner } from "../../../master/api/index.js";
 import { type DetectTiming, deriveTiming } from "../../../master/detect/index.js";
 import { Master, type MasterOptions } from "../../../master/loop/index.js";
-import { hostStates } from "../../../master/loop/scrub.js";
+import { grpcStateSource } from "../../../master/loop/scrub.js";
 import type { KnownMasters } from "../../../master/members/index.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
@@ -301,7 +301,7 @@ export class SimSystem {
       tuning: this.#tuning(),
       rttMs,
       host: { files, factories },
-      states: hostStates(new Access({}, undefined, this.#networkOf(machine, env))),
+      states: grpcStateSource(new Access({}, undefined, this.#networkOf(machine, env))),
       askHost: askHostFrom(this, number, env),
       transferLeaders: transferLeadersFrom(this, number),
       onFatal: (error) => this.#listeners.failed(machine, error),
@@ -312,7 +312,7 @@ export class SimSystem {
     this.#emptyMasters.delete(number);
     const runner: PlannerRunner = { ask: (input) => this.planner(input), stop: () => {} };
     // Needs no cleanup: its timers end with the simulated process.
-    new PlannerRounds(master, this.withoutPlanner.has(number) ? undefined : runner);
+    new PlannerModulePoller(master, this.withoutPlanner.has(number) ? undefined : runner);
     this.#cameUp(number);
   }
 

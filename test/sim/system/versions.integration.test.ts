@@ -8,7 +8,7 @@ import { createShards } from "../../../master/api/create-shards.js";
 import type { Command } from "../../../master/db/index.js";
 import { deriveTiming } from "../../../master/detect/index.js";
 import { Master } from "../../../master/loop/index.js";
-import { levelLines, type PlanView } from "../../../master/plan/index.js";
+import { featureLevelNoteLines, type PlanView } from "../../../master/plan/index.js";
 import { hostList } from "../../../master/views/views.js";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
 import type { MasterClientFactory } from "../../../nodehost/api/imaster-client.js";
@@ -173,7 +173,7 @@ test("the level rises with the last host, and hosts keep it without their master
   assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [4, 4]);
   assert.equal(await deployment.storedLevel(0), 4, "0.4 can still open the directory");
   const note = `holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`;
-  assert.deepEqual(levelLines(deployment.view), [`host-2.sim:7500: ${note}`]);
+  assert.deepEqual(featureLevelNoteLines(deployment.view), [`host-2.sim:7500: ${note}`]);
   assert.deepEqual(
     hostList(deployment.view).hosts.map(({ reason }) => reason),
     ["", "", note],
@@ -187,7 +187,7 @@ test("the level rises with the last host, and hosts keep it without their master
   await deployment.start(2, "today");
   await deployment.run(3 * TIMING.reportIntervalMs);
   assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
-  assert.deepEqual(levelLines(deployment.view), []);
+  assert.deepEqual(featureLevelNoteLines(deployment.view), []);
   assert.equal(await deployment.storedLevel(0), FEATURE_LEVEL);
 
   deployment.stop(MASTER);
@@ -200,7 +200,7 @@ test("a host outside the upgrade window gets no replicas, lets no level rise, an
   assert.deepEqual([deployment.level, await deployment.storedLevel(0)], [2, 0]);
   await assert.rejects(deployment.createShard(4), /with a version that is too old/);
   assert.match(
-    levelLines(deployment.view).join("\n"),
+    featureLevelNoteLines(deployment.view).join("\n"),
     /^host-3\.sim:7500: too old: it runs version 0\.3\.0, .* one release at a time, or stop all processes [^\n]*$/,
   );
   assert.equal(new Set(await deployment.write()).size, 1, "the other hosts work");
@@ -258,7 +258,7 @@ test("after the level has risen, an old host gets no replicas", async () => {
   deployment.stop(2);
   await deployment.run();
   assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 0);
-  assert.deepEqual(levelLines(deployment.view), [
+  assert.deepEqual(featureLevelNoteLines(deployment.view), [
     `host-3.sim:7500: refused by other hosts: it runs version 0.4.0, feature level ${FEATURE_LEVEL} is in force; ${INSTALL}`,
   ]);
   await deployment.start(SPARE, "today");

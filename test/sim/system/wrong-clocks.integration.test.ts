@@ -1,7 +1,7 @@
 /** Wrong clocks with real masters and hosts on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runName } from "../../../master/backup/backup-runs.js";
+import { backupNameAt } from "../../../master/backup/backup-runs.js";
 import type { IMasterClient } from "../../../nodehost/index.js";
 import { seedsOf } from "../../kit/volume.js";
 import { SimCluster } from "../hosts/sim-cluster.js";
@@ -54,7 +54,7 @@ test("a master whose clock is ahead gives no backup a name from the future, whic
   cluster.machine(clocks.master).clockAheadMs = 8 * HOUR_MS;
   await clocks.begin();
   const named = (id: string): never => {
-    throw Object.assign(new Error("not needed"), { isRecent: id <= runName(world.wallClockMs) });
+    throw Object.assign(new Error("not needed"), { isRecent: id <= backupNameAt(world.wallClockMs) });
   };
   assert.throws(() => masters.get(clocks.master)?.backups.begin(true, named), { isRecent: true });
 });

@@ -6,7 +6,7 @@
  * T2: when most machines run, commands are answered, and see the true time instead of the stored time of their shard.
  */
 import assert from "node:assert/strict";
-import { keyspaceFigures } from "../../../master/views/keyspace-views.js";
+import { collectKeyspaceStats } from "../../../master/views/keyspace-views.js";
 import { ShardMachine } from "../../../nodehost/objects/state/machine.js";
 import {
   type CommandContext,
@@ -171,7 +171,7 @@ export class WrongClocks {
 
   /** What `status` says about the keyspace. */
   problems(): readonly string[] {
-    const figures = keyspaceFigures(this.system.leader()?.master.loop.view() ?? assert.fail("no master leads"));
+    const figures = collectKeyspaceStats(this.system.leader()?.master.loop.view() ?? assert.fail("no master leads"));
     for (;;) {
       const { done, value } = figures.next();
       if (done) return value.flatMap(({ problems }) => problems);

@@ -13,7 +13,7 @@ import { exportOf, joined, marksOf, readerOf } from "../../../../test/kit/archiv
 import { all } from "../../../../test/kit/data-model.js";
 import { tempDir } from "../../../../test/kit/temp.js";
 import { seedsOf } from "../../../../test/kit/volume.js";
-import { LAST_MARK, OPEN } from "./format.js";
+import { LAST_MARK_FILE, OPEN_FILE_SUFFIX } from "./format.js";
 import { findMark } from "./mark-search.js";
 import { ArchiveReader, basesIn } from "./reader.js";
 import { isoOf } from "./time.js";
@@ -124,7 +124,7 @@ test("every mark exports the objects of its time, and knows which changed later,
         await mark(1, true);
         if (below(2) === 0) writer().finishFile();
         for (const file of files())
-          if (file.endsWith(OPEN)) fs.appendFileSync(file, '{"cursor":"\0\n{"ty'.slice(below(16)));
+          if (file.endsWith(OPEN_FILE_SUFFIX)) fs.appendFileSync(file, '{"cursor":"\0\n{"ty'.slice(below(16)));
         restart();
       }
       await mark();
@@ -132,7 +132,7 @@ test("every mark exports the objects of its time, and knows which changed later,
         new Map((await all(objects.export("box", { revisions: true }))).map(({ key, revision }) => [key, revision])),
       );
       for (const file of files())
-        if (!file.endsWith(OPEN) && !finished.has(file)) finished.set(file, fs.readFileSync(file, "utf8"));
+        if (!file.endsWith(OPEN_FILE_SUFFIX) && !finished.has(file)) finished.set(file, fs.readFileSync(file, "utf8"));
     }
     for (const [file, text] of finished) assert.equal(fs.readFileSync(file, "utf8"), text);
     for (const [round, [at, expected]] of [...marks].entries()) {
@@ -211,7 +211,7 @@ test("a file that is missing, cut off or changed gives an error, and never anoth
 
 test("a copy of the finished files exports its last mark, and says how old that is", async (t) => {
   const { directory, marks, files } = await filled(t);
-  for (const file of [files()[5] ?? "", join(directory, LAST_MARK)]) fs.rmSync(file);
+  for (const file of [files()[5] ?? "", join(directory, LAST_MARK_FILE)]) fs.rmSync(file);
   const [before = "", at] = [...marks.keys()].slice(-2);
   const { objects, notes } = exportOf(directory, { at });
   assert.deepEqual(objects, marks.get(before));

@@ -7,7 +7,7 @@
 import { closeSync, fstatSync, openSync, readdirSync, readSync } from "node:fs";
 import { join } from "node:path";
 import { FILE_NAME, timeOfBase } from "./format.js";
-import { unlessMissing } from "./reader.js";
+import { undefinedIfMissing } from "./reader.js";
 
 /** Bytes to read from the end of a file: enough for the end of the last checkpoint, and the line that ends the file. */
 const TAIL_BYTES = 160;
@@ -19,9 +19,9 @@ const LAST_MARK_TIME = /"to":"([^"]+)"},"crc":"\w{8}"}\n(?:{"end".*\n)?$/;
  */
 export function* sampleTimes(directory: string, base: string): Generator<number> {
   yield timeOfBase(base);
-  const names = unlessMissing(() => readdirSync(join(directory, base))) ?? [];
+  const names = undefinedIfMissing(() => readdirSync(join(directory, base))) ?? [];
   for (const name of names.filter((one) => FILE_NAME.test(one)).sort()) {
-    const tail = unlessMissing(() => readTail(join(directory, base, name))) ?? "";
+    const tail = undefinedIfMissing(() => readTail(join(directory, base, name))) ?? "";
     const timeMs = Date.parse(LAST_MARK_TIME.exec(tail)?.[1] ?? "");
     if (!Number.isNaN(timeMs)) yield timeMs;
   }
@@ -32,7 +32,12 @@ export function* sampleTimes(directory: string, base: string): Generator<number>
  * last `keepMs`. A base covers the time until the next base begins. Times in the future come from a wrong clock, and
  * are ignored, because they would keep every later base as well.
  */
-export function isFirstExpired(directory: string, bases: readonly string[], nowMs: number, keepMs: number): boolean {
+export function isOldestBaseExpired(
+  directory: string,
+  bases: readonly string[],
+  nowMs: number,
+  keepMs: number,
+): boolean {
   const [first = "", ...later] = bases;
   const isKept = (timeMs: number): boolean => nowMs - keepMs < timeMs && timeMs <= nowMs;
   for (const base of later) {

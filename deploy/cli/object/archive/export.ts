@@ -4,10 +4,10 @@ import { basename, dirname } from "node:path";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
 import { invalid } from "../../../../shared/input/arguments.js";
 import { spanText } from "../../../../shared/text/duration.js";
-import { Fold } from "./fold.js";
+import { ArchiveExportBuilder } from "./fold.js";
 import { BASE_NAME, type Mark, timeOfBase } from "./format.js";
 import { findLastMark, findMark, STALE_MS } from "./mark-search.js";
-import { type ArchiveReader, isMarked, type Marked } from "./reader.js";
+import { type ArchiveReader, isMarked, type MarkedPosition } from "./reader.js";
 import type { LineSorter } from "./sorter.js";
 import { parseTime, timeText } from "./time.js";
 
@@ -20,20 +20,20 @@ export interface Selection {
 type Note = (text: string) => void;
 
 /**
- * Chooses the mark to export, and replays the archive's changes up to it into a `Fold`. All input is read before any
- * output is written, so that a damaged archive exports nothing.
+ * Chooses the mark to export, and replays the archive's changes up to it into a `ArchiveExportBuilder`. All input is
+ * read before any output is written, so that a damaged archive exports nothing.
  */
 export function foldArchive(
   archive: ArchiveReader,
   selection: Selection,
   sorter: LineSorter,
   note: Note,
-): { fold: Fold; mark: Mark } {
+): { fold: ArchiveExportBuilder; mark: Mark } {
   const { at = "now", changedAfter, type } = selection;
   const end = chooseMark(archive, "--at", at, note);
-  const fold = new Fold(sorter);
+  const fold = new ArchiveExportBuilder(sorter);
   const types = new Set<string>();
-  const replay = (until: Marked, add: (change: RecordChange, bytes: number) => void): void =>
+  const replay = (until: MarkedPosition, add: (change: RecordChange, bytes: number) => void): void =>
     archive.replay(until, (line, bytes) => {
       const change: RecordChange = JSON.parse(line.toString());
       types.add(change.type);
@@ -64,7 +64,7 @@ export function foldArchive(
   return { fold, mark: end.mark };
 }
 
-function chooseMark(archive: ArchiveReader, flag: string, word: string, note: Note): Marked {
+function chooseMark(archive: ArchiveReader, flag: string, word: string, note: Note): MarkedPosition {
   const timeMs = parseTime(flag, word, Date.now());
   const [oldest] = archive.bases;
   if (oldest === undefined) {
@@ -95,8 +95,8 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
   return found.position;
 }
 
-function lastMarkOf(archive: ArchiveReader, base: string): Marked | undefined {
-  let last: Marked | undefined;
+function lastMarkOf(archive: ArchiveReader, base: string): MarkedPosition | undefined {
+  let last: MarkedPosition | undefined;
   for (const position of archive.allCheckpoints(base)) if (isMarked(position)) last = position;
   return last;
 }

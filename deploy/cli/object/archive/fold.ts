@@ -9,7 +9,7 @@
 import { crc32 } from "node:zlib";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
 import { escapeJson } from "../../../../shared/codec/json-text.js";
-import { PAGE } from "../../../../shared/objects/operations.js";
+import { EXPORT_PAGE_LIMITS } from "../../../../shared/objects/operations.js";
 import { encodeNumber, type RowKey } from "../../../../shared/objects/order.js";
 import type { LineSorter } from "./sorter.js";
 
@@ -30,7 +30,7 @@ export interface ObjectName {
  * Where a change lies, for `--changed-after`: whether it is after that time, and whether it is in the archive's last
  * base directory.
  */
-export interface Period {
+export interface ChangePeriod {
   readonly isLater: boolean;
   readonly isInLastBase: boolean;
 }
@@ -44,7 +44,7 @@ export interface FoldListener {
 type Present = Extract<RecordChange, { readonly removed: false }>;
 type Head = [version: number, reset: boolean, collections: [name: string, last: number, cleared: boolean][]];
 
-export class Fold {
+export class ArchiveExportBuilder {
   readonly #sorter: LineSorter;
   #age = FIRST_AGE;
 
@@ -81,7 +81,7 @@ export class Fold {
    * unchanged objects, so revisions are compared. Revisions can repeat after a restore, so a checksum of the state is
    * compared too.
    */
-  addHistory(change: RecordChange, { isLater, isInLastBase }: Period): void {
+  addHistory(change: RecordChange, { isLater, isInLastBase }: ChangePeriod): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
     // Deleting a timer does not change the revision.
     const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;
@@ -158,7 +158,7 @@ class FoldedObject {
       part.items.push(hasOtherVersion ? `${value.slice(0, -1)},"version":${extra}}` : value);
       this.#heldChars += value.length;
     }
-    return this.#heldChars < PAGE.bytes ? [] : this.#separateLines(() => true);
+    return this.#heldChars < EXPORT_PAGE_LIMITS.bytes ? [] : this.#separateLines(() => true);
   }
 
   finish(listener: FoldListener): string[] {

@@ -12,12 +12,12 @@ import { isoOf } from "./time.js";
 
 export const FORMAT = 1;
 /** Suffix of the one file that is still being written. */
-export const OPEN = ".open";
+export const OPEN_FILE_SUFFIX = ".open";
 /**
  * Name of the file that holds the last durable mark. Only this file can tell that the newest files of an archive are
  * missing.
  */
-export const LAST_MARK = "last-mark.json";
+export const LAST_MARK_FILE = "last-mark.json";
 export const BASE_NAME = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
 export const FILE_NAME = /^(\d{6})\.jsonl(?:\.open)?$/;
 
@@ -53,7 +53,7 @@ export interface Checkpoint {
   readonly mark?: Mark;
 }
 
-export type Sealed = Header | Checkpoint | { readonly end: true };
+export type SealedLineContent = Header | Checkpoint | { readonly end: true };
 
 export function baseName(timeMs: number): string {
   return `base-${isoOf(timeMs).replaceAll(":", "-")}`;
@@ -82,7 +82,7 @@ export function checkpointOf({ cursor, mark }: RecordBatch): Checkpoint {
 /**
  * Formats a line that ends with the CRC-32 of the file so far. `checksum` is the CRC-32 of the file before this line.
  */
-export function sealedLine(content: Sealed, checksum: number): string {
+export function sealedLine(content: SealedLineContent, checksum: number): string {
   const start = JSON.stringify(content).slice(0, -1);
   return start + sealOf(crc32(start, checksum));
 }
@@ -91,7 +91,7 @@ export function sealedLine(content: Sealed, checksum: number): string {
  * Verifies the checksum at the end of a line, and parses the line. Returns undefined if the line, or the file before
  * it, has changed since it was written.
  */
-export function unseal(line: Buffer, checksum: number): Sealed | undefined {
+export function unseal(line: Buffer, checksum: number): SealedLineContent | undefined {
   const start = line.subarray(0, -SEAL_BYTES);
   if (start.length === 0 || line.toString("latin1", start.length) !== sealOf(crc32(start, checksum))) return undefined;
   return JSON.parse(`${start}}`);

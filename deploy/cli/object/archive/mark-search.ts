@@ -5,7 +5,7 @@
  */
 import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
 import { sampleTimes } from "./base-times.js";
-import { type ArchiveReader, isDamage, isMarked, type Marked } from "./reader.js";
+import { type ArchiveReader, isDamage, isMarked, type MarkedPosition } from "./reader.js";
 
 /** A running archiver writes marks more often than this. */
 export const STALE_MS = 10_000;
@@ -16,13 +16,13 @@ export const STALE_MS = 10_000;
 const SAMPLE_ERROR_MS = 120_000;
 
 export interface FoundMark {
-  readonly position: Marked;
+  readonly position: MarkedPosition;
   /** Other marks that the time may mean, because the clock was set back. */
-  readonly alternatives: readonly Marked[];
+  readonly alternatives: readonly MarkedPosition[];
 }
 
 interface Candidate {
-  readonly position: Marked;
+  readonly position: MarkedPosition;
   readonly toMs: number;
   /** True if it is known that this sequence of increasing times has no closer mark. */
   isFinal: boolean;

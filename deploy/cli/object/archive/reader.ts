@@ -19,9 +19,9 @@ import {
   fileName,
   type Header,
   isChange,
-  LAST_MARK,
+  LAST_MARK_FILE,
   type Mark,
-  OPEN,
+  OPEN_FILE_SUFFIX,
   timeOfBase,
   unseal,
 } from "./format.js";
@@ -38,9 +38,9 @@ export interface Position extends Checkpoint {
   readonly bytes: number;
 }
 
-export type Marked = Position & { readonly mark: Mark };
+export type MarkedPosition = Position & { readonly mark: Mark };
 
-export function isMarked(position: Position): position is Marked {
+export function isMarked(position: Position): position is MarkedPosition {
   return position.mark !== undefined;
 }
 
@@ -52,7 +52,7 @@ function damaged(detail: string): OpError {
   return new OpError("DL_ERR_ARCHIVE_DAMAGED", detail);
 }
 
-export function unlessMissing<T>(read: () => T): T | undefined {
+export function undefinedIfMissing<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {
@@ -63,7 +63,7 @@ export function unlessMissing<T>(read: () => T): T | undefined {
 
 /** Returns the names of the base directories of an archive, oldest first. */
 export function basesIn(directory: string): string[] {
-  return (unlessMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
+  return (undefinedIfMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
 }
 
 export class ArchiveReader {
@@ -79,19 +79,19 @@ export class ArchiveReader {
     this.#progress = progress;
     // Read the last mark before listing the files, so that the files contain that mark even if the archiver keeps
     // writing.
-    this.#lastMarkText = unlessMissing(() => readFileSync(join(directory, LAST_MARK), "utf8"));
+    this.#lastMarkText = undefinedIfMissing(() => readFileSync(join(directory, LAST_MARK_FILE), "utf8"));
     this.bases = basesIn(directory);
   }
 
   /**
-   * The last mark that the archiver has recorded. Undefined if `LAST_MARK` is missing, as in a copy of only the
+   * The last mark that the archiver has recorded. Undefined if `LAST_MARK_FILE` is missing, as in a copy of only the
    * finished files.
    */
   recordedMark(): Mark | undefined {
     if (this.#lastMarkText === undefined) return undefined;
     const [, from, to] = /"from":\s*"([^"]+)",\s*"to":\s*"([^"]+)"/.exec(this.#lastMarkText) ?? [];
     if (from !== undefined && to !== undefined) return { from, to };
-    throw damaged(`${join(this.directory, LAST_MARK)} holds no mark: delete this file`);
+    throw damaged(`${join(this.directory, LAST_MARK_FILE)} holds no mark: delete this file`);
   }
 
   /** Like `checkpoints`, but throws after the last checkpoint if the end of the base directory is missing. */
@@ -167,7 +167,9 @@ export class ArchiveReader {
       }
       // A crash may leave anything after the last checkpoint of the open file.
       if (isEnded || (isOpen && number === count)) continue;
-      throw damaged(`${path}${isOpen ? OPEN : ""} is cut off or was changed, at or after line ${soundLines + 1}`);
+      throw damaged(
+        `${path}${isOpen ? OPEN_FILE_SUFFIX : ""} is cut off or was changed, at or after line ${soundLines + 1}`,
+      );
     }
   }
 
@@ -185,13 +187,14 @@ export class ArchiveReader {
 }
 
 /**
- * Opens a file under its finished name, or with the suffix `OPEN`. A copy of an archive may have both forms, and the
- * finished file is preferred. Its name is tried twice, because the archiver may finish the file between two attempts.
+ * Opens a file under its finished name, or with the suffix `OPEN_FILE_SUFFIX`. A copy of an archive may have both
+ * forms, and the finished file is preferred. Its name is tried twice, because the archiver may finish the file between
+ * two attempts.
  */
 function openFile(path: string): { file: number; isOpen: boolean } {
-  for (const suffix of ["", OPEN, ""]) {
-    const file = unlessMissing(() => openSync(path + suffix, "r"));
-    if (file !== undefined) return { file, isOpen: suffix === OPEN };
+  for (const suffix of ["", OPEN_FILE_SUFFIX, ""]) {
+    const file = undefinedIfMissing(() => openSync(path + suffix, "r"));
+    if (file !== undefined) return { file, isOpen: suffix === OPEN_FILE_SUFFIX };
   }
   throw damaged(`${path} is missing`);
 }

@@ -2,15 +2,15 @@
  * Writes the batches of the change feed into an archive (format.ts). The caller must hold the lock of the directory,
  * and must discard the writer after any error: a new writer continues at the last checkpoint.
  *
- * Invariants: a finished file never changes, and ends just after a checkpoint. A mark is durable before LAST_MARK names
- * it, and all files of its base directory exist at that time. A base with a mark is deleted only when a later base has
- * a mark in a finished file.
+ * Invariants: a finished file never changes, and ends just after a checkpoint. A mark is durable before LAST_MARK_FILE
+ * names it, and all files of its base directory exist at that time. A base with a mark is deleted only when a later
+ * base has a mark in a finished file.
  */
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { crc32 } from "node:zlib";
 import type { RecordBatch } from "../../../../shared/client/objects/feed.js";
-import { isFirstExpired } from "./base-times.js";
+import { isOldestBaseExpired } from "./base-times.js";
 import {
   baseName,
   type Checkpoint,
@@ -20,14 +20,14 @@ import {
   FORMAT,
   fileName,
   type Header,
-  LAST_MARK,
+  LAST_MARK_FILE,
   type Mark,
-  OPEN,
-  type Sealed,
+  OPEN_FILE_SUFFIX,
+  type SealedLineContent,
   sealedLine,
   timeOfBase,
 } from "./format.js";
-import { type ArchiveReader, basesIn, isDamage, type Position, unlessMissing } from "./reader.js";
+import { type ArchiveReader, basesIn, isDamage, type Position, undefinedIfMissing } from "./reader.js";
 
 const MIB = 1024 * 1024;
 /** Minimum time between two marks that are written, because each mark costs two fsyncs. */
@@ -169,7 +169,7 @@ export class ArchiveWriter {
     this.#seal(file, { end: true });
     fs.fdatasyncSync(file.descriptor);
     this.close();
-    fs.renameSync(file.path + OPEN, file.path);
+    fs.renameSync(file.path + OPEN_FILE_SUFFIX, file.path);
     this.#base?.finished.set(basename(file.path), file.bytes);
     syncDirectory(dirname(file.path));
     if (!this.isListing) this.#deleteOldBases(true);
@@ -197,10 +197,10 @@ export class ArchiveWriter {
   #checkFiles(depth: "names" | "sizes"): boolean {
     if (this.#base === undefined) return false;
     const path = join(this.#directory, this.#base.header.base);
-    const present = new Set(unlessMissing(() => fs.readdirSync(path)));
+    const present = new Set(undefinedIfMissing(() => fs.readdirSync(path)));
     const expected = [...this.#base.finished];
-    if (this.#file !== undefined) expected.push([basename(this.#file.path) + OPEN, this.#file.bytes]);
-    const sizeOf = (name: string): number | undefined => unlessMissing(() => fs.statSync(join(path, name)).size);
+    if (this.#file !== undefined) expected.push([basename(this.#file.path) + OPEN_FILE_SUFFIX, this.#file.bytes]);
+    const sizeOf = (name: string): number | undefined => undefinedIfMissing(() => fs.statSync(join(path, name)).size);
     const [lost] =
       expected.find(([name, bytes]) => !present.has(name) || (depth === "sizes" && sizeOf(name) !== bytes)) ?? [];
     if (lost === undefined) return true;
@@ -241,8 +241,14 @@ export class ArchiveWriter {
       this.#options.note(`continuing ${name}${mark === undefined ? "" : ` after its mark at ${mark.to}`}`);
       const path = join(this.#directory, name, fileName(header.file));
       if (fs.existsSync(path)) return;
-      fs.truncateSync(path + OPEN, offset);
-      this.#file = { descriptor: fs.openSync(path + OPEN, "a"), path, openedMs: 0, bytes: offset, checksum };
+      fs.truncateSync(path + OPEN_FILE_SUFFIX, offset);
+      this.#file = {
+        descriptor: fs.openSync(path + OPEN_FILE_SUFFIX, "a"),
+        path,
+        openedMs: 0,
+        bytes: offset,
+        checksum,
+      };
       this.finishFile();
       return;
     }
@@ -267,7 +273,7 @@ export class ArchiveWriter {
     base.header = { ...base.header, file: base.header.file + 1 };
     const path = join(this.#directory, base.header.base, fileName(base.header.file));
     // This overwrites a file that a crash has left without a checkpoint.
-    const descriptor = fs.openSync(path + OPEN, "w", 0o600);
+    const descriptor = fs.openSync(path + OPEN_FILE_SUFFIX, "w", 0o600);
     this.#file = { descriptor, path, openedMs: this.#options.now(), bytes: 0, checksum: 0 };
     syncDirectory(dirname(path));
     this.#seal(this.#file, base.header);
@@ -281,14 +287,14 @@ export class ArchiveWriter {
     this.#seal(file, checkpoint);
     if (checkpoint.mark === undefined) return;
     fs.fdatasyncSync(file.descriptor);
-    const path = join(this.#directory, LAST_MARK);
-    fs.writeFileSync(path + OPEN, `${JSON.stringify(checkpoint.mark)}\n`, { flush: true });
-    fs.renameSync(path + OPEN, path);
+    const path = join(this.#directory, LAST_MARK_FILE);
+    fs.writeFileSync(path + OPEN_FILE_SUFFIX, `${JSON.stringify(checkpoint.mark)}\n`, { flush: true });
+    fs.renameSync(path + OPEN_FILE_SUFFIX, path);
     this.#lastMark = checkpoint.mark;
     this.#isLastMarkUsable = true;
   }
 
-  #seal(file: OpenFile, content: Sealed): void {
+  #seal(file: OpenFile, content: SealedLineContent): void {
     this.#write(file, sealedLine(content, file.checksum));
   }
 
@@ -311,7 +317,7 @@ export class ArchiveWriter {
     const { now, keepMs, note } = this.#options;
     const bases = basesIn(this.#directory).slice(0, isLastUsable ? undefined : -1);
     for (const [at, base] of bases.entries()) {
-      if (!isFirstExpired(this.#directory, bases.slice(at), now(), keepMs)) return;
+      if (!isOldestBaseExpired(this.#directory, bases.slice(at), now(), keepMs)) return;
       this.#deleteBase(base);
       note(`deleted ${base}, which is older than --keep`);
     }
@@ -330,7 +336,7 @@ export class ArchiveWriter {
 }
 
 function finishedFilesIn(path: string): Map<string, number> {
-  const names = fs.readdirSync(path).filter((name) => FILE_NAME.test(name) && !name.endsWith(OPEN));
+  const names = fs.readdirSync(path).filter((name) => FILE_NAME.test(name) && !name.endsWith(OPEN_FILE_SUFFIX));
   return new Map(names.map((name) => [name, fs.statSync(join(path, name)).size]));
 }
 

@@ -3,7 +3,7 @@
  * many as specified, if its data is damaged or lost permanently (its own host may be the only place for its
  * replacement), or if it does not work and its replacement is live and caught up (M9).
  */
-import { type Operation, targetOf } from "../../../../master/db/index.js";
+import { type Operation, stepTargetOf } from "../../../../master/db/index.js";
 import type { HostId, ReplicaId, ShardId, TimeMs } from "../../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../../shared/types/membership.js";
 import { textOf } from "../ledger.js";
@@ -26,7 +26,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   /** Last time at which each voter was seen dead, cut off or not running. */
   const failedMs = new Map<ReplicaId, TimeMs>();
   const isReplaced = (shardId: ShardId, replicaId: ReplicaId, operation: Operation | undefined): boolean => {
-    const successor = operation === undefined ? undefined : targetOf(operation, "promote");
+    const successor = operation === undefined ? undefined : stepTargetOf(operation, "promote");
     const now = ledger.newest(shardId);
     if (successor === undefined || now === undefined || roleOf(now, successor.replicaId) === undefined) return false;
     if (system.world.nowMs - (failedMs.get(replicaId) ?? -Infinity) > blindMs) return false;

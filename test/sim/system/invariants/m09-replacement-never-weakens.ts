@@ -3,7 +3,7 @@
  * the shard survived before the step. So the shard is never weaker than without the repair. A member is lost if its
  * data is gone, or its machine has been dead for longer than `blindMs`; it counts as never returning.
  */
-import { targetOf } from "../../../../master/db/index.js";
+import { stepTargetOf } from "../../../../master/db/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../../../shared/types/ids.js";
 import { newlyFatal } from "../../../kit/survival.js";
 import { textOf } from "../ledger.js";
@@ -24,7 +24,7 @@ export function m9({ system, ledger, blindMs, fail }: Sight): Invariant {
       const now = ledger.newest(shardId);
       const next = now === undefined ? undefined : applied(now, action);
       const operation = system.masters.get(master)?.store.view().operations.get(operationId);
-      const old = operation === undefined ? undefined : targetOf(operation, "remove");
+      const old = operation === undefined ? undefined : stepTargetOf(operation, "remove");
       if (now === undefined || next === undefined || old === undefined) return;
       const lost = [...now.voters].filter(([id, hostId]) => isLost(shardId, id, hostId)).map(([id]) => id);
       const fatal = lost.includes(old.replicaId) ? newlyFatal(now, next, lost) : undefined;

@@ -3,7 +3,7 @@
  * shard, its heap has capacity for that shard and for all others that it is still copying. A host that would abort the
  * transfer by itself does not excuse the masters.
  */
-import { targetOf } from "../../../../master/db/index.js";
+import { stepTargetOf } from "../../../../master/db/index.js";
 import { HEAP_SHARES } from "../../../../shared/types/heap.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { textOfRequest } from "../tap.js";
@@ -18,7 +18,7 @@ export function m14({ system, fail }: Sight): Invariant {
       const heap = system.heaps.get(system.numberOf(hostId));
       if (request.action.kind !== "join" || heap === undefined) return;
       const operations = [...(system.masters.get(master)?.store.view().operations.values() ?? [])];
-      const copied = operations.filter((operation) => targetOf(operation, "join")?.hostId === hostId);
+      const copied = operations.filter((operation) => stepTargetOf(operation, "join")?.hostId === hostId);
       const bytes = copied.reduce((sum, { shardId }) => sum + sizeOf(shardId) - heap.bytesOf(shardId), heap.liveBytes);
       if (bytes <= HEAP_SHARES.exhausted * heap.limitBytes()) return;
       fail(`M14: after ${textOfRequest(request)}, the host holds ${bytes} bytes in a heap of ${heap.limitBytes()}`);

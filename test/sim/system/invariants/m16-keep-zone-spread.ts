@@ -4,7 +4,7 @@
  * minute if that is longer.
  */
 
-import { targetOf } from "../../../../master/db/index.js";
+import { stepTargetOf } from "../../../../master/db/index.js";
 import { PlanContext } from "../../../../master/plan/context.js";
 import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostId } from "../../../../shared/types/ids.js";
@@ -37,7 +37,7 @@ export function m16({ system, fail }: Sight): Invariant {
     const hasFailed =
       view.db.shards.get(shardId)?.failure?.hostId === hostId ||
       view.detector.hosts.get(hostId)?.isUnsteady === true ||
-      view.db.history.some((past) => past.state === "failed" && targetOf(past, "join")?.hostId === hostId);
+      view.db.history.some((past) => past.state === "failed" && stepTargetOf(past, "join")?.hostId === hostId);
     const hadUnhealthyReplica = new PlanContext(view, view.detector.effectiveMs, 0).hadUnhealthyReplica(hostId);
     return (
       hasRoom &&

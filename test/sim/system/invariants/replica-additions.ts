@@ -1,5 +1,5 @@
 /** The replica additions that masters plan, and those that are in flight. */
-import { type OperationStep, targetOf } from "../../../../master/db/index.js";
+import { type OperationStep, stepTargetOf } from "../../../../master/db/index.js";
 import type { LeaderState } from "../../../../master/views/leader-state.js";
 import type { HostId, ShardId } from "../../../../shared/types/ids.js";
 
@@ -27,7 +27,7 @@ export function plannedCopies({ plan }: LeaderState): PlannedCopy[] {
 
 export function openCopies({ view }: LeaderState): (Copy & { readonly operationId: number })[] {
   return [...view.db.operations.values()].flatMap((operation) => {
-    const to = targetOf(operation, "addNonVoting")?.hostId;
+    const to = stepTargetOf(operation, "addNonVoting")?.hostId;
     return to === undefined ? [] : { shardId: operation.shardId, to, operationId: operation.operationId };
   });
 }
