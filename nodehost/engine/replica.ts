@@ -778,8 +778,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.applyDelay?.onApplied(applied, this.#ports.env.now);
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
-    const { capacity, wal } = this.#ports;
-    if (this.#requests?.measureWindow(wal.flushCost.ms) === true) capacity.writes.wakeOne(this);
+    if (this.#requests?.measureWindow() === true) this.#ports.capacity.writes.wakeOne(this);
     this.#requests?.reads.release(applied);
     if (this.#requests?.isWaiting === true) this.ready();
     this.snapshotter.applied(applied);

@@ -15,6 +15,7 @@
  */
 import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
+import type { FlushCost } from "./flush-cost.js";
 
 /** Limiting can begin when entries take this long. Under a steep overload, a later beginning would waste much work. */
 const QUEUE_MS = 250;
@@ -92,6 +93,7 @@ interface Batch {
 
 export class LogAdmissionWindow {
   readonly #owner: WindowOwner;
+  readonly #flush: Pick<FlushCost, "ms">;
   /** Time of the last progress: when a batch last left the log, or entered the empty log. */
   #progressMs: TimeMs = 0;
   #batches: Batch[] = [];
@@ -103,8 +105,6 @@ export class LogAdmissionWindow {
   #measuredMs = 1;
   /** The longest time in the log among the batches that finished last. */
   #lastDelayMs = 0;
-  /** The fixed cost of a write to the host's log (flush-cost.ts). */
-  #flushMs = 0;
   /**
    * Like `#measuredSize` and `#measuredMs`, but as a moving average over about `MEAN_MS` of the time in which the log
    * was not empty.
@@ -130,8 +130,10 @@ export class LogAdmissionWindow {
   #overloadEndMs: TimeMs = Number.NEGATIVE_INFINITY;
   #limitsUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
 
-  constructor(owner: WindowOwner) {
+  /** `flush` is the fixed cost of a write to the host's log. */
+  constructor(owner: WindowOwner, flush: Pick<FlushCost, "ms">) {
     this.#owner = owner;
+    this.#flush = flush;
   }
 
   get isEmpty(): boolean {
@@ -158,7 +160,7 @@ export class LogAdmissionWindow {
     const delayMs = oldest === undefined ? 0 : Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);
     // A shorter log would not be faster, so only an overload is limited.
     const isFlushBound =
-      this.#flushMs >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flushMs;
+      this.#flush.ms >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flush.ms;
     if (isFlushBound && !isOverloaded) return true;
     const isLimiting = isOverloaded || nowMs < this.#limitsUntilMs;
     if (!isLimiting && (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs))) return true;
@@ -173,6 +175,8 @@ export class LogAdmissionWindow {
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = urgentMs;
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
+    // One command at a time would leave the leader idle while its followers apply an expensive command.
+    if (!isOverloaded && this.#owner === "replica" && this.#holdsOneLike(size)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + PERIOD_MS;
     const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
@@ -210,10 +214,10 @@ export class LogAdmissionWindow {
   }
 
   /**
-   * Records that the batches up to `position` are finished. `flushMs` is the fixed cost of a write to the host's log.
-   * Returns true if commands that had to wait should call `hasRoom` again.
+   * Records that the batches up to `position` are finished. Returns true if commands that had to wait should call
+   * `hasRoom` again.
    */
-  leave(position: number, now: () => TimeMs, flushMs: number): boolean {
+  leave(position: number, now: () => TimeMs): boolean {
     const batches = this.#batches;
     const sizeBefore = this.#size;
     const oldestEnteredMs = batches[0]?.enteredMs ?? 0;
@@ -225,7 +229,7 @@ export class LogAdmissionWindow {
     if (last === undefined) return false;
     const nowMs = now();
     this.#lastDelayMs = nowMs - oldestEnteredMs;
-    this.#measure(last, sizeBefore - this.#size, nowMs, flushMs);
+    this.#measure(last, sizeBefore - this.#size, nowMs);
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;
     return hasRefused;
@@ -235,6 +239,11 @@ export class LogAdmissionWindow {
   forget(first: number, last: number): void {
     this.#batches = this.#batches.filter(({ position }) => position < first || position > last);
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** True if the log contains a single command of about this size. */
+  #holdsOneLike(size: number): boolean {
+    return this.#reserved === 0 && this.#batches.length === 1 && Math.abs(this.#size - size) < size / 2;
   }
 
   /** True if limiting must begin, given that entries stay in the log for `delayMs`. */
@@ -250,7 +259,7 @@ export class LogAdmissionWindow {
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
     // Estimate the fixed cost per batch: the base delay minus the time spent on the entries themselves, which larger
     // batches do not save.
-    const perBatchMs = Math.max(this.#flushMs, this.#baseMs - this.#baseSize / this.#bestPerMs);
+    const perBatchMs = Math.max(this.#flush.ms, this.#baseMs - this.#baseSize / this.#bestPerMs);
     // Under overload, leave half of the remaining time as a margin. Not wasting effort on commands that time out is
     // worth more than the last bit of throughput.
     const batchingMs = Math.min(BATCHING_FACTOR * perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
@@ -271,7 +280,7 @@ export class LogAdmissionWindow {
     return this.#reserved === 0 && nowMs - Math.max(enteredMs, this.#progressMs) > pauseMs;
   }
 
-  #measure(batch: Batch, doneSize: number, nowMs: TimeMs, flushMs: number): void {
+  #measure(batch: Batch, doneSize: number, nowMs: TimeMs): void {
     const { ahead, beganMs } = batch;
     const busyMs = nowMs - this.#progressMs;
     const kept = MEAN_MS / (MEAN_MS + busyMs);
@@ -281,18 +290,17 @@ export class LogAdmissionWindow {
     this.#urgentMs = Number.POSITIVE_INFINITY;
     this.#measuredSize = ahead;
     this.#measuredMs = Math.max(1, nowMs - beganMs);
-    this.#flushMs = flushMs;
     const perMs = ahead / this.#measuredMs;
     const hasDropped = THROUGHPUT_DROP * perMs < this.#bestPerMs;
     if (hasDropped || perMs > this.#bestPerMs) this.#bestPerMs = perMs;
     // The window of a host covers only the disk, whose fixed latency is known.
-    if (this.#owner === "host") this.#setBase(flushMs, 0);
+    if (this.#owner === "host") this.#setBase(this.#flush.ms, 0);
     else this.#measureBase(batch, nowMs, hasDropped);
   }
 
   #measureBase({ ahead, enteredMs }: Batch, nowMs: TimeMs, hasDropped: boolean): void {
     const delayMs = nowMs - enteredMs;
-    const flushMs = this.#flushMs;
+    const flushMs = this.#flush.ms;
     const drop = this.#drop;
     if (drop !== undefined && enteredMs >= drop.atMs) {
       this.#drop = undefined;

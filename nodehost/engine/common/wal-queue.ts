@@ -201,7 +201,7 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 export class WalQueue {
   /** Admission control for the host's log (log-window.ts). It times entries from `start` until they are durable. */
   readonly flushCost = new FlushCost();
-  readonly window = new LogAdmissionWindow("host");
+  readonly window = new LogAdmissionWindow("host", this.flushCost);
   readonly #now: () => TimeMs;
   readonly #logDb: Pick<LogDb, "append"> & ReportsLogSpace;
   readonly #onError: (error: unknown) => void;
@@ -351,7 +351,7 @@ export class WalQueue {
     this.#inFlight = false;
     if (isRegular) this.#diskFull = false;
     this.flushCost.onAppend(batch.entryBytes, this.#now() - this.#writeBeganMs);
-    const hasWaiting = this.window.leave(batch.position, this.#now, this.flushCost.ms);
+    const hasWaiting = this.window.leave(batch.position, this.#now);
     for (const waiting of batch.list) waiting.settled();
     this.#onSettled(hasWaiting);
     if (!this.#diskFull) this.#append();

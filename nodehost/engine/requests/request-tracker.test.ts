@@ -6,6 +6,7 @@ import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { BlockBuilder } from "../../../shared/raft/block.js";
 import { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
+import { FlushCost } from "../common/flush-cost.js";
 import { latencyMeters } from "../common/request-latency.js";
 import { NO_REQUESTS, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
@@ -20,7 +21,7 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
   const host = { incarnation: 1, notifyCommit: false, builder: new BlockBuilder(), logger: silentLogger };
   const tracker = new RequestTracker(
     { ...replica, raft, waiting: "" },
-    { ...host, env, latency: latencyMeters(noMetrics) },
+    { ...host, env, latency: latencyMeters(noMetrics), wal: { flushCost: new FlushCost() } },
     NO_REQUESTS,
     new OverloadMeter(env.now),
   );

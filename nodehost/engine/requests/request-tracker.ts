@@ -52,6 +52,7 @@ export interface RequestOwner {
 
 interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
   readonly env: Pick<ReplicaPorts["env"], "now">;
+  readonly wal: Pick<ReplicaPorts["wal"], "flushCost">;
 }
 
 /** The counters that a replica keeps when it frees its idle `RequestTracker`, and passes to the next tracker. */
@@ -95,7 +96,7 @@ export class RequestTracker implements RequestCounts {
    * Admission control for this replica's log. It times commands from their proposal until they are applied, even if
    * their requests time out earlier.
    */
-  readonly window = new LogAdmissionWindow("replica");
+  readonly window: LogAdmissionWindow;
   droppedProposals: number;
   droppedReads: number;
   readonly #owner: RequestOwner;
@@ -118,6 +119,7 @@ export class RequestTracker implements RequestCounts {
     this.#owner = owner;
     this.#ports = ports;
     this.#meter = meter;
+    this.window = new LogAdmissionWindow("replica", ports.wal.flushCost);
     this.proposals = new PendingProposals(nextSequence);
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
@@ -376,8 +378,8 @@ export class RequestTracker implements RequestCounts {
    * Tells the log's admission control which entries are now applied. Returns true if waiting commands should try again
    * (see `LogAdmissionWindow.leave`).
    */
-  measureWindow(flushMs: number): boolean {
-    return this.window.leave(this.#lastApplied, this.#ports.env.now, flushMs);
+  measureWindow(): boolean {
+    return this.window.leave(this.#lastApplied, this.#ports.env.now);
   }
 
   committed(blocks: readonly EntryBlock[]): void {

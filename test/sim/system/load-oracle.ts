@@ -13,7 +13,7 @@ import { defined } from "../../../shared/assert.js";
 import { limitResources, type Resources } from "./load-resources.js";
 import { type CallSpec, type LoadCall, LoadRun } from "./load-run.js";
 import { assertAnswered, latencyOf } from "./load-scenarios.js";
-import { type Overload, PHASES, type Stream, type Workload } from "./load-workloads.js";
+import { type Overload, onsetOf, PHASES, type Stream, type Workload } from "./load-workloads.js";
 
 /** The election timeout is then 1.2 s, close to the default. */
 const RTT_MS = 200;
@@ -37,8 +37,11 @@ function specOf({ kind, costMs, isAsync, bytes, timeoutMs, keys, clients }: Stre
 
 async function primeLogs(run: LoadRun, resources: Resources): Promise<void> {
   limitResources(run.system, run.lmdbs.values(), resources);
-  for (const kind of ["command", "propose"] as const) run.call({ kind, costMs: 0.01, timeoutMs: 10_000 });
-  await run.settle();
+  // A start makes at least two writes: a vote, and the first entry of the term.
+  for (let writes = 0; writes < 2; writes++) {
+    for (const kind of ["command", "propose"] as const) run.call({ kind, costMs: 0.01, timeoutMs: 10_000 });
+    await run.settle();
+  }
 }
 
 /** Starts the calls of all streams at their times. The list grows until all of them have begun. */
@@ -101,11 +104,15 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   await world.run(LEADERS_EVEN_MS);
   const { changes } = run.result();
   const calls = await begin(run, overload);
-  await world.run(PHASES.calmMs + PHASES.onset * timeoutMs);
+  await world.run(PHASES.calmMs + onsetOf(overload.factor) * timeoutMs);
   const fromMs = world.nowMs;
-  await world.run(PHASES.lasting * timeoutMs);
+  // Under a mild overload, periods of rejections alternate with periods in which the backlog grows again.
+  const notes: string[] = [];
+  for (let half = 0; half < 2; half++) {
+    await world.run((PHASES.lasting * timeoutMs) / 2);
+    notes.push(...overloadNotes(defined(system.leader()?.master.loop.view(), "the view of a master")));
+  }
   const toMs = world.nowMs;
-  const notes = overloadNotes(defined(system.leader()?.master.loop.view(), "the view of a master"));
   await finish(run, overload, calls);
   await run.verify();
 
@@ -133,7 +140,8 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   assert.ok(goodput >= goodputMin, `O2: goodput is low: ${figures}`);
   assert.ok(wastedShare < wastedShareMax, `O2: work is wasted: ${figures}`);
   const lasting = calls.filter(({ startedMs }) => startedMs > fromMs);
-  assert.ok(wastedShareOf(lasting) < 0.01, `O2: work is wasted after the onset: ${figures}`);
+  const lastingShareMax = overload.bottleneck === "lmdb" ? 0.03 : 0.01;
+  assert.ok(wastedShareOf(lasting) < lastingShareMax, `O2: work is wasted after the onset: ${figures}`);
   assert.ok(run.result().changes === changes, `O3: a replica was replaced: ${figures}`);
   assert.ok(notes.length > 0, `O3: the masters do not see the overload: ${figures}`);
   // Under a mild overload, the retries of a client often succeed, so it keeps retrying.

@@ -129,7 +129,9 @@ export async function overload(run: LoadRun, kind: CallKind, timeoutMs: number):
 /** The commands are so expensive that the host's share of the backlog alone outlasts one attempt. */
 export async function surge(run: LoadRun, kind: CallKind): Promise<string> {
   const spec = { kind, costMs: 60, timeoutMs: DEFAULT_TIMEOUT_MS };
-  const offer = (factor: number, forMs: number) => run.offer((factor * 1_000) / spec.costMs, forMs, () => spec);
+  // Objects take turns, so an object that random keys made hot would wait for several rounds.
+  const next = (): CallSpec => ({ ...spec, key: `${run.calls.size % 64}` });
+  const offer = (factor: number, forMs: number) => run.offer((factor * 1_000) / spec.costMs, forMs, next);
   const calls = [...(await offer(1.5, 7_000)), ...(await offer(0.9, 20_000))];
   await run.verify();
   assertAnswered("C7", calls);

@@ -42,7 +42,12 @@ export interface Overload extends Workload {
 }
 
 /** An overload follows half the capacity for `calmMs`. Then it has an onset and a lasting part, both in timeouts. */
-export const PHASES = { calmMs: 1_000, onset: 2, lasting: 2.5 } as const;
+export const PHASES = { calmMs: 1_000, lasting: 2.5 } as const;
+
+/** The length of the onset, in timeouts. At 1.5 times the capacity, the backlog needs two timeouts to reach one. */
+export function onsetOf(factor: number): number {
+  return factor < 3 ? 3.5 : 2;
+}
 
 const FAST: Resources = {
   flushMs: 0,
@@ -164,10 +169,14 @@ function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, 
   const discoveryMs = isWarm ? 3 * flushMs : 0;
   // After an expensive command, the limit of the log needs several round trips to grow again.
   const growthMs = all.some((other) => other !== stream && other.costMs >= 250) ? 8 * (linkRttMs + 10) : 0;
+  // A flush passes the entries on in a batch, and a synchronous `update` keeps the followers from acknowledging.
+  const bunchingMs =
+    (bytes >= 100_000 ? 2 * flushMs : 0) + (kind === "propose" && !stream.isAsync ? 2 * stream.costMs : 0);
   const travelMs = (open: number): number =>
     connectMs +
     discoveryMs +
     growthMs +
+    bunchingMs +
     sameObjectMs +
     commitMs -
     batchMsOf(resources) +
@@ -203,7 +212,10 @@ export function drawOrdinary(seed: number): Workload {
   const models = drawn.map((stream) => modelOf(stream, drawn, setting));
   const latencies = (models.length === 1 ? [0] : SHIFTS_MS).flatMap((shiftMs) => {
     const shifted = models.map((model, i) => ({ ...model, startsMs: model.startsMs.map((ms) => ms + i * shiftMs) }));
-    return DISCIPLINES.map((discipline) => longestLatencies(shifted, discipline, batchMsOf(resources)));
+    const inOrder = DISCIPLINES.map((discipline) => longestLatencies(shifted, discipline, batchMsOf(resources)));
+    // An asynchronous `update` gets all waiting entries together, and answers them when the last one is done.
+    const isBatched = drawn.some(({ isAsync }) => isAsync);
+    return isBatched ? [...inOrder, longestLatencies(shifted, "firstComeFirstServed", 1)] : inOrder;
   });
   for (const [i, { clients }] of drawn.entries()) {
     if (clients === 0 || !canFillWindow(drawn)) continue;
@@ -237,7 +249,7 @@ export function drawOverload(seed: number, given: Partial<OverloadShape> = {}): 
   // Only all shards of a host share its log. Further shards would add to the capacity of the other resources.
   const { clients = clientsFor(dice, kind), shards = bottleneck === "log" ? dice.any(1, 3) : 1 } = given;
   const { timeoutMs = dice.any(2_000, 2_000, 4_000, 10_000), flushMs = dice.any(0, 0, 5) } = given;
-  const seconds = ((PHASES.onset + PHASES.lasting) * timeoutMs) / 1_000;
+  const seconds = ((onsetOf(factor) + PHASES.lasting) * timeoutMs) / 1_000;
   const capacity = (1.5 * STREAM_CALLS_MAX) / seconds / factor;
   const isCostly = bottleneck === "application" || bottleneck === "update";
   const leastBytesPerSecond = LOG_BYTES_PER_SECOND_MIN * shards;
