@@ -24,10 +24,16 @@ const RUN_MS_MAX = 600_000;
 const LEADERS_EVEN_MS = 6_000;
 
 /** Starts a system with the shards and the storage of the workload. Its resources are not limited yet. */
-export function openFor(seed: number, { shards, resources }: Workload): Promise<LoadRun> {
+export function openFor(seed: number, { shards, resources, streams }: Workload): Promise<LoadRun> {
   const storage = Number.isFinite(resources.lmdbBytesPerSecond) ? "disk" : "memory";
+  // A burst reaches `update` as one batch. If that blocks a host for longer than `downAfter`, the host is rightly down.
+  const patience = streams.some(blocksForSeconds) ? { downAfterMs: 30_000 } : {};
   // The capacity is known only if all shards share the same hosts. A fourth host lets the masters replace a replica.
-  return LoadRun.open(seed, { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS }, { shards, storage });
+  return LoadRun.open(seed, { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS, ...patience }, { shards, storage });
+}
+
+function blocksForSeconds({ shape, kind, isAsync, costMs, startsMs }: Stream): boolean {
+  return shape !== "open loop" && kind === "propose" && !isAsync && startsMs.length * costMs > 4_000;
 }
 
 function specOf({ kind, costMs, isAsync, bytes, timeoutMs, keys, clients }: Stream, number: number): CallSpec {
@@ -128,8 +134,8 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   const wastedShare = wastedShareOf(calls);
   // Storage can stall without warning. At the onset that hits calls near their deadline, because no margin is kept yet.
   const wastedShareMax = overload.bottleneck === "lmdb" || overload.shards > 1 ? 0.1 : 0.01;
-  // The capacity ignores flushes and padding. Several shards add appends that only record a commit index.
-  const goodputMin = overload.shards > 1 ? 0.85 : 0.9;
+  // The capacity ignores flushes and padding. They count most on a very slow disk, and when shards share a disk.
+  const goodputMin = overload.resources.logBytesPerSecond < 400_000 ? 0.8 : overload.shards > 1 ? 0.85 : 0.9;
   // A remote read is rejected only after it has waited for the busy event loop of each replica.
   const rejectionShareMax = (kind === "read" || kind === "query") && clients > 0 ? 0.5 : 0.15;
   const rejectionMs = latencyOf(
