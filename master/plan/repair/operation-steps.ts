@@ -250,7 +250,8 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaLocati
 /**
  * Returns why the operation must end after its new replica has been promoted, or undefined if it continues. Normally
  * the new replica stays and the old replica is removed even if it has returned, because the expensive transfer is
- * already done. The exception is a new replica that has died while the old replica is live.
+ * already done. The exceptions are a new replica that has died while the old replica is live, and a shard that has
+ * lost another voter meanwhile.
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
@@ -262,6 +263,9 @@ function whyEndAfterPromotion(
   if (old === undefined) return undefined;
   const trouble = cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined || !old.live) return trouble;
+  // The removal that a canceled operation requested may have taken effect after this operation was opened.
+  if (old.role === "voter" && facts.voters.length <= facts.shard.spec.voters && !mayRemoveBeforeReplacement(old))
+    return { state: "canceled", note: "the shard no longer has a surplus voter" };
   const added = memberOf(facts, newMember);
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time, so a new replica that is briefly slow is no reason to

@@ -126,6 +126,15 @@ test("a move ends when the host of its new voter stays away from NATS, and the o
   assert.deepEqual([followers(world).length, followers(world).includes(from)], [2, true]);
 });
 
+test("a move keeps its old voter if the shard has no surplus voter after the promotion", () => {
+  const world = ready();
+  const [from = ""] = followers(world);
+  world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 });
+  open(world, "move", from);
+  settled(world);
+  assert.deepEqual([swaps(world), followers(world).length, followers(world).includes(from)], ["promote", 3, true]);
+});
+
 test("a replacement can be canceled until the lost voter is removed", () => {
   const world = ready();
   kill(world, followers(world)[0]);

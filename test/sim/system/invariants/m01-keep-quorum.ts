@@ -8,10 +8,12 @@ import { textOfRequest } from "../tap.js";
 import { applied } from "./change.js";
 import type { Invariant, Sight } from "./invariant.js";
 
-export function m1({ ledger, blindMs, fail }: Sight): Invariant {
+export function m1({ system, ledger, blindMs, fail }: Sight): Invariant {
   return {
     onRequest: ({ request }) => {
-      const { shardId, action } = request;
+      const { shardId, action, fence } = request;
+      // Delayed reports can make a dead host look alive for longer than `blindMs`. Its next start refuses the request.
+      if (system.host(fence.hostId) === undefined) return;
       const now = ledger.newest(shardId);
       if (now === undefined) return;
       const next = applied(now, action);
