@@ -468,8 +468,9 @@ export async function completed(request: RequestState): Promise<{ readonly index
  * timeout, an accepted query waits as long as it takes, so any finite number of reads may be started together. A
  * lasting overload is still rejected, because new reads are refused while the queue's wait exceeds their deadline.
  */
-export function queryDeadlineOptions({ deadlineMs }: RequestState, options: CallOptions | undefined): JobLimit {
-  return { deadlineMs, signal: options?.signal, isPatient: options?.timeoutMs === undefined };
+export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobLimit {
+  const { deadlineMs, timeoutMs } = request;
+  return { deadlineMs, timeoutMs, signal: options?.signal, isPatient: options?.timeoutMs === undefined };
 }
 
 /**

@@ -19,6 +19,11 @@ const SWEEP_MS = 50;
 
 export interface JobLimit {
   readonly deadlineMs: TimeMs;
+  /**
+   * The caller's whole timeout, by which the queue judges whether it is overloaded. A read that has waited long for its
+   * read index must not look like a call with a short timeout. Default: the time until the deadline.
+   */
+  readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
   /** If true, the deadline only decides whether the job is accepted. An accepted job waits for as long as it takes. */
   readonly isPatient?: boolean;
@@ -151,10 +156,10 @@ export class ShardQueue implements ScheduledQueue {
 
   #checkArrival({ limit, left }: Job, nowMs: TimeMs): OpError | undefined {
     if (limit === undefined || this.#wait === undefined) return undefined;
-    const leftMs = limit.deadlineMs - nowMs;
+    const timeoutMs = limit.timeoutMs ?? limit.deadlineMs - nowMs;
     const isFull = this.#calls >= LIMITS.pendingRequestsMax;
-    return isFull || this.#wait.exceeds(this.#calls, leftMs, nowMs)
-      ? this.#wait.reject(left, leftMs, nowMs)
+    return isFull || this.#wait.exceeds(this.#calls, timeoutMs, nowMs)
+      ? this.#wait.reject(left, timeoutMs, nowMs)
       : undefined;
   }
 
