@@ -128,7 +128,7 @@ export interface Metrics {
 export interface Env {
   /** Monotonic time in milliseconds, with fractions. */
   now(): TimeMs;
-  /** Wall clock in milliseconds since 1970. Only for display: no decision may depend on it. */
+  /** Wall clock in milliseconds since 1970, for timestamps. It can jump, so measure durations with `now`. */
   wallClockMs(): number;
   readonly timers: Timers;
   readonly random: Random;

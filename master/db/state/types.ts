@@ -81,7 +81,7 @@ export interface ShardRecord {
   /** The idempotency key of the create request: a request with the same key returns this shard. Empty = none. */
   readonly clientKey: string;
   readonly spec: ShardSpec;
-  /** The value of `MasterView.revision` when `spec` last changed. */
+  /** The revision of shard 0 (`MasterView.revision`) when `spec` last changed. */
   readonly specRevision: number;
   /** The initial members. They are committed before any host is asked to create the shard, and never change. */
   readonly bootstrap: readonly ReplicaLocation[];

@@ -36,7 +36,8 @@ export class StoredObject {
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
   /**
-   * References to its collections, index entries and tasks. Undefined if it has none, as always below feature level 3.
+   * References to its collections, index entries and incarnation. Undefined if it has none, as always below feature
+   * level 3.
    */
   readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
