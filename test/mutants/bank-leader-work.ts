@@ -40,8 +40,8 @@ export const LEADER_WORK: readonly Mutant[] = [
   {
     id: "failed-run-not-aborted",
     file: RUNS,
-    find: "other work behind.\n    this.#abort();",
-    replace: "other work behind.",
+    find: "work running.\n    this.#abort();",
+    replace: "work running.",
     invariant: "a run that has thrown is not aborted before the next one begins",
     ...BY_LEADER_WORK,
   },

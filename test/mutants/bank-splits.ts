@@ -94,7 +94,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "child-owns-parents-attempts",
     file: CHILD,
-    find: "runner: inheritedRunner(task.runner)",
+    find: "runner: toInheritedReplicaId(task.runner)",
     replace: "runner: 0",
     invariant: "an effect that runs during a split begins again beside it",
   },

@@ -250,7 +250,11 @@ export class LogAdmissionWindow {
   #hasQueue(delayMs: number, timeoutMs: number): boolean {
     // Also limit if the log's contents need half the timeout to process. Under a steep overload, the log would be far
     // too long by the time that its oldest entry is late.
-    if (delayMs >= QUEUE_FACTOR * this.#baseMs && this.#size / this.#bestPerMs >= timeoutMs / 2) return true;
+    const contentsMs = this.#size / this.#bestPerMs;
+    if (delayMs >= QUEUE_FACTOR * this.#baseMs && contentsMs >= timeoutMs / 2) return true;
+    // If they need the whole timeout, less evidence is enough: on a shard that has been overloaded since its first
+    // command, the base delay itself contains a queue.
+    if (delayMs >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
     const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(QUEUE_MS, TIMEOUT_SHARE * timeoutMs));
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
