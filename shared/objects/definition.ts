@@ -365,13 +365,10 @@ export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
  * }
  * ```
  */
-export type ObjectHandle<Definition extends ObjectDefinition> = HandleWithCommands<
-  Definition,
-  PublicCommands<Definition>
->;
+export type ObjectHandle<Definition extends ObjectDefinition> = HandleWith<Definition, PublicCommands<Definition>>;
 
 /** The type of an object handle that has the given `Commands` and all queries of the definition. */
-export type HandleWithCommands<Definition extends ObjectDefinition, Commands> = Remote<Definition, Commands> &
+export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<Definition, Commands> &
   Remote<Definition, Definition["queries"]> & {
     /**
      * A live query: yields the current answer, then the newest one after each change. It never goes back in time.
@@ -442,10 +439,7 @@ export interface EffectContext {
 }
 
 /** The handle that an effect gets. It includes internal commands, because effects are the application's own code. */
-type InsideHandle<Definition extends ObjectDefinition> = Omit<
-  HandleWithCommands<Definition, Definition["commands"]>,
-  "watch"
->;
+type InsideHandle<Definition extends ObjectDefinition> = Omit<HandleWith<Definition, Definition["commands"]>, "watch">;
 
 /** Why an effect has failed: the second argument of `failed`. */
 export interface EffectError extends Error {
