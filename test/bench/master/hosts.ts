@@ -6,6 +6,7 @@
 import { createNatsBus } from "../../../shared/bus/index.js";
 import { deriveControlTiming } from "../../../shared/config/timing.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
+import type { HostRequest } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { hostsOf, type Size } from "./layout.js";
 import { SimHost } from "./sim-host.js";
@@ -51,8 +52,9 @@ async function main(options: FeederOptions): Promise<void> {
   const simulated = new Map<number, SimHost>();
   for (const [host, shardIds] of shardsOf) {
     const bus = buses[simulated.size % connections] ?? fail();
-    const onRequest = ({ shardId }: { readonly shardId: ShardId }): void => {
-      if (dead.size === 0 || asked.has(shardId)) return;
+    const onRequest = ({ shardId, action }: HostRequest): void => {
+      // The balancer moves leaders at any time, so a transfer does not show that a repair has begun.
+      if (dead.size === 0 || action.kind === "transferLeader" || asked.has(shardId)) return;
       asked.add(shardId);
       tell({ event: "request", atMs: Date.now(), shardId });
     };
