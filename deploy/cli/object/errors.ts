@@ -26,7 +26,7 @@ const SEEN_MAX = 200_000;
 
 /**
  * Prints the failures of objects. The exit code is 1 if a shard or host did not answer, so that an empty list is not
- * taken for good news.
+ * mistaken for a list without failures.
  */
 export function showErrors(call: Call, { keyspace, type, key }: ObjectSelector, flags: ErrorFlags): Promise<number> {
   const { output } = call;

@@ -129,9 +129,11 @@ test("a move ends when the host of its new voter stays away from NATS, and the o
 test("a move keeps its old voter if the shard has no surplus voter after the promotion", () => {
   const world = ready();
   const [from = ""] = followers(world);
-  world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 });
   open(world, "move", from);
+  assert.ok(world.runUntil(() => shardOf(world).membership.voters.size === 4, LONG_MS));
+  world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 });
   settled(world);
+  assert.equal(world.state.history.at(-1)?.note, "the shard no longer has a surplus voter");
   assert.deepEqual([swaps(world), followers(world).length, followers(world).includes(from)], ["promote", 3, true]);
 });
 
