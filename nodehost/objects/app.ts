@@ -48,7 +48,7 @@ export function definitionsByName(
 
 /**
  * Creates the app for a map of object definitions. All replicas share that map, so a caller that changes it must then
- * call `redefine` on the host's `ObjectCalls`.
+ * call `redefine` on the host's `AttachedObjects` (api/host-calls.ts).
  */
 export function createObjectApp(
   name: string,

@@ -78,6 +78,7 @@ export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}):
   return calls;
 }
 
+/** Returns the `Env` from the host's options, or else creates a real one with the host's logger. */
 export function envOf({ options: { env, logger } }: ObjectHost): Env {
   return env ?? createRealEnv(logger === undefined ? {} : { logger });
 }
@@ -311,7 +312,8 @@ class HostObjects implements ObjectCalls {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
     const session = host.getNoOPSession(shardId);
-    // If the file was rewritten at startup, shrink the log too, because it still holds the deleted data.
+    // If the shard's LMDB file was rewritten at startup to free space, shrink the Raft log too, because it still holds
+    // the deleted data.
     if ("rewrite" in machine && machine.rewrite !== undefined) host.capacity.shrinker.request();
     return {
       env: this.#env,

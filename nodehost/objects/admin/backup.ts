@@ -177,6 +177,7 @@ export function readStoredObjects(
   return spooledObjects(payload, work, new RowSpool(undefined, spareDirectory));
 }
 
+/** Like `readStoredObjects`, but keeps the rows in the given spool until their objects are yielded. */
 export async function* spooledObjects(
   payload: () => Chunks,
   work: SnapshotInventory,

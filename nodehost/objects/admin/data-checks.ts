@@ -35,7 +35,7 @@ import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state
 import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
 import { type FindingCause, Findings, type Problem, type StoredItemRef } from "./findings.js";
 
-/** A collection of one object. */
+/** Identifies the collection, and its object, to which a stored row belongs. */
 export interface RowOwner extends Pick<StoredItemRef, "type" | "key" | "name"> {
   /** The version that applies to rows which store none. */
   readonly baseVersion: number;

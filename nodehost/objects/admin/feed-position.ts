@@ -22,7 +22,7 @@ export interface ListingPosition {
   readonly afterKey?: string | undefined;
 }
 
-/** A reader's progress. */
+/** How far a reader of the change feed has got, in the change log and in the initial listing. */
 export interface FeedProgress {
   /** Offset of the next item. */
   readonly offset: number;
@@ -32,13 +32,14 @@ export interface FeedProgress {
   readonly listing: ListingPosition | undefined;
 }
 
-/** The shard that answers. */
+/** The shard that serves a page of the change feed. `slots` is the number of its hash slots. */
 export interface FeedSourceShard {
   readonly shardId: number;
   readonly lineage: number;
   readonly slots: number;
 }
 
+/** A reader's decoded position in one shard's change feed, with the fields that `checkPosition` verifies. */
 export interface Position extends FeedProgress, FeedSourceShard {
   readonly logId: number;
   /**

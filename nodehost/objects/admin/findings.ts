@@ -10,6 +10,7 @@ const FINDINGS_MAX = 100;
 const EXAMPLES_MAX = 3;
 const TEXT_CHARS_MAX = 500;
 
+/** The kinds of stored items that a rehearsal checks. */
 export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
@@ -41,6 +42,7 @@ export interface StoredItemRef {
   readonly item?: RowKey;
 }
 
+/** One failure or warning that a rehearsal has found for one stored item. */
 export interface Problem {
   readonly cause: FindingCause;
   /** Set if the problem would not cause a failure on a host. */

@@ -1,6 +1,6 @@
 /**
- * One shard's part in an import: checks pages of records, writes them, and releases the timers that the import has
- * suspended.
+ * One shard's part in an import: checks pages of records, writes them, and releases the timers, alarms and expiries
+ * that the import has suspended.
  */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
@@ -60,7 +60,9 @@ import { importedAlarmProvenance, importedTimers } from "./timer-transfer.js";
 
 /** No object has this revision, so an outcome with it is always rejected. */
 const NO_REVISION = Number.MAX_SAFE_INTEGER;
-/** How often a page of timers is tried. It is rejected if a command changes its object concurrently. */
+/**
+ * The maximum number of attempts for a page of timers. A page is rejected if a command changes its object concurrently.
+ */
 const TRIES_MAX = 20;
 
 /** One call of an operation on a replica. */
@@ -97,6 +99,10 @@ function rowKeyOf({ checksum, key }: ImportId): string {
   return `${checksum} ${key}`;
 }
 
+/**
+ * Releases the timers, alarms and expiries that an import has suspended. Resolves to the objects that are still
+ * suspended, because one entry releases only a limited number of timers.
+ */
 export async function releaseObjects(
   { objects }: Operations["releaseObjects"][0],
   { replica, machine, options }: Request,

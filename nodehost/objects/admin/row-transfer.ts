@@ -60,6 +60,7 @@ export function collectionSizesOf(stored: StoredObject | undefined): CollectionS
   return (stored?.refs?.collections ?? []).map(({ name, size }) => [name, size]);
 }
 
+/** Returns one page of a collection's rows for an export, beginning after the key `after`. */
 export function exportedRows(
   machine: ShardMachine,
   { type, key, collection, after, version }: Operations["rows"][0],
@@ -130,6 +131,7 @@ export async function stageRows(
   return undefined;
 }
 
+/** Validates the collections of an imported record, and converts them to changes that replace the stored rows. */
 export function importedCollections(
   definition: ObjectDefinition,
   level: number,

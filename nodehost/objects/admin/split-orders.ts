@@ -30,6 +30,10 @@ export async function freeze({ splitId }: SplitStepRequest, { replica, options }
   return { sealedIndex: machine.split.splitId === splitId ? machine.split.sealedIndex : 0 };
 }
 
+/**
+ * Ends the freeze of a split, so that the shard serves calls. Does nothing if the shard is retired or knows a later
+ * split.
+ */
 export async function thaw({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine } = replica;
   const known = machine.split.splitId;

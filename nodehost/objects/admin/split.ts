@@ -37,6 +37,7 @@ type Chunks = AsyncIterable<Uint8Array>;
 /** The amount of input that takes about a millisecond to process. */
 const STEP_BYTES = 64 * 1024;
 
+/** Selects the child whose snapshot `deriveChildSnapshot` creates, by its split and its range of hash slots. */
 export interface ChildOptions {
   readonly splitId: number;
   readonly firstSlot: number;

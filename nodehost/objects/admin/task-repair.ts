@@ -15,6 +15,7 @@ const PAGE_OBJECTS = 1_000;
 /** The most rounds of `dropRenumbered`. New tasks may keep failing, and the request must end. */
 const ROUNDS_MAX = 20;
 
+/** Runs one page of an operator's request to retry or drop tasks, or to remove objects. */
 export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<RepairedPage> {
   const { machine } = replica;
   if (order.action === "dropGivenUp")

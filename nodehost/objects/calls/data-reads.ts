@@ -47,6 +47,10 @@ export function unknownMemberError(
   return invalidArgumentWithReason("unknownEverywhere", STABLE_ERROR_PHRASES.unknownMember(type, kind, name) + choice);
 }
 
+/**
+ * Describes the end of a collection for `follow`: whether its object exists, the log index of its first change, and its
+ * last integer key.
+ */
 export function collectionTailOf(machine: ShardMachine, { type, key, collection }: FollowedCollection): CollectionTail {
   const stored = machine.find(type, key);
   const { born = 0, last = 0 } = collectionOf(stored, collection) ?? {};

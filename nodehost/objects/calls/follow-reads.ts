@@ -2,8 +2,8 @@
  * Serves the two reads of `follow`, a page of rows and the end of a collection, to the callers that `authorize` allows.
  *
  * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
- * follow, each page tells the web server which users must not get it. A web server that is too old to name its readers gets
- * no shared stream.
+ * follow, each page tells the web server which users must not get it. A web server that is too old to name its readers
+ * gets no shared stream.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -86,7 +86,8 @@ export class FollowRead {
   }
 
   /**
-   * Throws unless the caller is allowed. If the verdict may change with the state, a web server gets the state's tag.
+   * Throws unless the caller is allowed. Returns the state's tag (`ObjectAuthorizer.tagOf`) if the request comes from a
+   * web server and the verdict may change with the state.
    */
   #authorize(machine: ShardMachine): string | undefined {
     if (this.#isAdmitted && !this.#rights.usesState(this.#definition)) return undefined;

@@ -1,9 +1,15 @@
-/** Finds the objects of a shard whose queries are expensive, so that the queries of other objects need not wait for them. */
+/**
+ * Finds the objects of a shard whose queries are expensive, so that the queries of other objects need not wait for
+ * them.
+ */
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { ObjectName } from "../state/expiry.js";
 import { objectIdOf } from "../state/task-store.js";
 
-/** An object becomes hot once its queries have taken `HOT_MS` within one period, and stays hot until the next period ends. */
+/**
+ * An object becomes hot once its queries have taken `HOT_MS` within one period, and stays hot until the next period
+ * ends.
+ */
 const PERIOD_MS = 1_000;
 const HOT_MS = 50;
 /**

@@ -2,8 +2,8 @@
  * Distinguishes a caller's mistake from a rolling deployment. A host whose module lacks a type or method asks the other
  * hosts for theirs. If one has it, the caller gets an error that clients retry, instead of one that blames the call.
  *
- * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` other hosts once per `ROUND_MS` for each
- * app.
+ * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` other hosts once per `ROUND_MS` for
+ * each app.
  */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";

@@ -16,7 +16,7 @@ interface TaskQueue {
   next: EffectTask[];
 }
 
-/** Decides which effects may begin. */
+/** Decides which effects of the queue have a free concurrency slot, and starts them. */
 export interface EffectStarter {
   hasRoom(effect: string): boolean;
   objectHasRoom(effect: string, incarnation: number): boolean;

@@ -319,8 +319,8 @@ export class EffectRunner {
 
   #abandonAll(): void {
     for (const attempt of [...this.#holding]) {
-      // If this host is stopping, requeue the attempt. Contact may be lost only because all hosts are being stopped
-      // together.
+      // If this host is stopping, requeue the attempt. The other hosts may have been stopped together with this one,
+      // which would explain the lost contact.
       if (this.#host.isFinishing) this.#stop(attempt);
       else this.#drop(attempt, LOST_CONTACT);
     }

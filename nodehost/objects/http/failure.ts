@@ -21,6 +21,7 @@ export class HttpError extends OpError {
   }
 }
 
+/** The HTTP response for an error or a `Refusal`. */
 export interface Failure {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;

@@ -33,12 +33,14 @@ const WAIT_SHARE = 0.9;
  */
 const TIMEOUT_MIN_MS = 750;
 
+/** The part of an HTTP caller's socket that shows whether the caller has disconnected. */
 export interface CallerConnection {
   readonly destroyed: boolean;
   once(event: "close", listener: () => void): unknown;
   off(event: "close", listener: () => void): unknown;
 }
 
+/** The timeout and abort signal for one call of an HTTP caller. */
 export interface CallLimit {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;

@@ -11,6 +11,7 @@ import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js
 import type { ShardId } from "../../../shared/types/ids.js";
 import { objectIdOf } from "../state/task-store.js";
 
+/** The ordinary limit of HTTP calls in progress on a host, without the two reserves. */
 export const CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */
 const HOT_OBJECT_CALLS = 64;

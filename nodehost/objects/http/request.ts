@@ -21,6 +21,7 @@ import { HttpError } from "./failure.js";
  * byte.
  */
 const BODY_BYTES_MAX = 8 * LIMITS.objectArgumentBytesMax;
+/** The HTTP methods that the gateway accepts, as the value of a header. */
 export const METHODS = "GET, HEAD, POST";
 
 /** An ASCII path without parameters, which needs no splitting. */
@@ -34,6 +35,7 @@ export interface HttpCall extends Message {
   readonly ignored: readonly string[];
 }
 
+/** The parts of a request's URL. */
 export interface Target {
   /** The name that the client asked for, with its port. */
   readonly host: string;
@@ -112,7 +114,8 @@ function unescaped(segment: string): string {
 }
 
 /**
- * Returns the value of the URL parameter `args`, and the names of the other parameters, except those that begin with _.
+ * Returns the value of the URL parameter `args`, and the names of the other parameters, about which the caller is
+ * warned. Names that begin with _ need no warning, and are left out.
  */
 function parametersOf(search: string): { readonly inUrl: string; readonly ignored: readonly string[] } {
   if (search === "") return { inUrl: "", ignored: [] };

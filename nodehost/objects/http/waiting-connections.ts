@@ -8,6 +8,7 @@
 import type { Env } from "../../../shared/env/env.js";
 import { oncePerMinute } from "../../../shared/env/line-budget.js";
 
+/** The limits on connections on which the server waits for the client. */
 export interface WaitingLimits {
   readonly connections: number;
   /** Size of all incomplete bodies and unread answers together. */

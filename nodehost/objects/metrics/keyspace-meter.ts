@@ -37,6 +37,7 @@ export interface MeterOptions {
   readonly showsKeys: boolean;
 }
 
+/** The counts for one keyspace, object type and method. */
 export type Row<Counts> = Counts & MethodName & { readonly keyspace: string };
 
 /** The highest value of a metric among the shards, and the shard that has it. */

@@ -381,6 +381,7 @@ export class Application {
   }
 }
 
+/** Builds the answer of a failed run. The text is truncated to `ERROR_CHARS_MAX`. */
 export function failure(text: string, kind: number = AnswerKind.Failed): Answer {
   return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
 }

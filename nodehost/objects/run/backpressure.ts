@@ -2,7 +2,7 @@
  * Backpressure between objects. Messages that have failed, and messages whose command waits for capacity to send, do
  * not count against the budget of a shard's inbox, so that they block no other object. To bound their memory, the shard
  * "closes" the objects that have most of them: it accepts no new messages for them, and lists them in each delivery
- * receipt. The sending shards then fail calls that send to these objects, and make such tasks wait.
+ * receipt. On the sending shards, a call that sends to such an object then fails, and a task that does so waits.
  *
  * Invariant: a task never fails for lack of capacity. It waits, and the later tasks of its object wait behind it.
  */
@@ -29,14 +29,18 @@ const OBJECT_SHARE = 1 / 128;
  */
 const TYPE_SHARE = 1 / 4;
 
+/**
+ * Returns the `SenderKind` of a task that sends `sentBytes`. A message that has failed before is a `ParkedTask`. A task
+ * is a `GrowingTask` if it adds to the backlog: it is not a message, or it sends more than its own size.
+ */
 export function senderKindOf(task: Task, sentBytes: number): number {
   if (isMessage(task) && task.failures > 0) return SenderKind.ParkedTask;
   return !isMessage(task) || sentBytes > taskSizeBytes(task) ? SenderKind.GrowingTask : SenderKind.Task;
 }
 
 /**
- * Picks the objects and types that have most of these messages, to be closed to new ones. `stops` is the highest kind
- * of `SenderKind` that they refuse.
+ * Picks the objects and types that have most of these messages, to be closed to new ones. `stops` is the highest
+ * `SenderKind` that they refuse.
  */
 export function pickOverloadedTargets(
   messages: Iterable<Message>,
@@ -61,9 +65,7 @@ export function pickOverloadedTargets(
   ];
 }
 
-/**
- * Returns the reason why the target object accepts no messages from this kind of `SenderKind`, or undefined if it does.
- */
+/** Returns the reason why the target object accepts no messages from this `SenderKind`, or undefined if it does. */
 export function overloadedTargetReason(
   closed: readonly BackpressureTarget[],
   { type, key }: Pick<Message, "type" | "key">,

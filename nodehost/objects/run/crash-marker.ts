@@ -1,7 +1,8 @@
 /**
- * A file that names the alarm or message that ran last and is not committed yet. A task can crash its process in ways
- * that leave no time to write anything, such as an exhausted heap, so the marker is written before each task. The next
- * process finds it and reports the task (crash-guard.ts). It is not flushed: a task cannot crash the operating system.
+ * A file that names the task (such as an alarm, a message or an effect) that ran last and is not committed yet. A task
+ * can crash its process in ways that leave no time to write anything, such as an exhausted heap, so the marker is
+ * written before each task. The next process finds it and reports the task (crash-guard.ts). It is not flushed: a task
+ * cannot crash the operating system.
  *
  *   marker  u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
  */
@@ -12,6 +13,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 export const MarkerState = { None: 0, Begun: 1, Hung: 2 } as const;
 const MARKER_BYTES = 28;
 
+/** The task that the marker file named when the previous process exited. */
 export interface CrashRecord {
   readonly shardId: ShardId;
   readonly taskId: number;

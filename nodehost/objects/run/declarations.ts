@@ -46,6 +46,7 @@ export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
   return versions;
 }
 
+/** Returns only the versions of object types, without the "type/index" entries that `versionsOf` adds. */
 export function versionsOfTypes(versions: Versions): [type: string, version: number][] {
   return [...versions].filter(([name]) => !name.includes(SEPARATOR));
 }

@@ -147,6 +147,9 @@ export class EffectHost {
   readonly #isBusy = (): boolean => this.#running > 0;
 }
 
+/**
+ * How long the host of an effect attempt may be silent before the attempt is given up, unless `EffectLease` extends it.
+ */
 export const LEASE_MS = 3_000;
 /**
  * Extra lease time for an attempt that began before a split. Its replica can report to the child shard only after the

@@ -20,7 +20,7 @@ import type { Watchdog } from "./watchdog.js";
 
 const STRAY_PERIOD_MS = 10_000;
 
-/** One attempt of an effect. */
+/** One attempt of an effect, as the async context of its code records it. */
 export interface EffectAttemptScope {
   /** The object type and effect name, for log and error messages. */
   readonly what: string;

@@ -80,8 +80,8 @@ const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value }
 export type MethodCall = ObjectCall &
   EffectCallMessage & {
     /**
-     * Called just before a command runs. An error that it returns fails the call immediately, although the state may not be
-     * committed.
+     * Called just before a command runs. An error that it returns fails the call immediately, although the state may
+     * not be committed.
      */
     readonly guard?: ((subject: Pick<MethodTarget, "state">) => OpError | undefined) | undefined;
   };
@@ -191,8 +191,8 @@ export class Executor {
   #ready: Queue[] = [];
   #isScheduled = false;
   /**
-   * The entries in flight. This is not a Set, because the old hash tables of a Set would keep the calls alive until a full
-   * GC.
+   * The entries in flight. This is not a Set, because the old hash tables of a Set would keep the calls alive until a
+   * full GC.
    */
   readonly #proposed: (readonly Group[])[] = [];
   /** The commands that wait until the expiry of their object is processed, by the object's type and key. */

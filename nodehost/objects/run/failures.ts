@@ -104,6 +104,7 @@ export class Failures {
   }
 }
 
+/** Converts an effect that has failed permanently to the form in which operators see failures. */
 export function failureOfGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "number">): EncodedFailure {
   const { type, key, name, args, label: id, attempts: failures, reason, error } = effect;
   return { kind: "effect", shardId, type, key, name, args, id, ...readTaskError(error), failures, givenUp: reason };

@@ -21,8 +21,8 @@ import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
 /**
  * A condition that can block an activity. Besides the shard's states (state/shard-state.ts), these are:
  * - expired: the object is past its expiry, and is not removed yet.
- * - newerObjectReason: a newer version of the application than this host's has written the object or stored the task,
- *   as after a rollback.
+ * - tooNew: a newer version of the application than this host's has written the object or stored the task, as after a
+ *   rollback.
  * - full: the host has no space for more data. Commands and tasks that add nothing still run (deletions.ts).
  */
 export type BlockingCondition = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
@@ -46,7 +46,7 @@ function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
  */
 // biome-ignore format: the columns are aligned
 export const GATE = {
-  //                    paused   frozen     retired      expired  newerObjectReason     full
+  //                    paused   frozen     retired      expired  tooNew     full
   command:         row(["runs",  "waits",   "forwarded", "waits", "refused", "refused"]),
   query:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
   watch:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
@@ -71,6 +71,7 @@ export const GATE = {
   control:         row(["runs",  "runs",    "runs",      "runs",  "runs",    "runs"]),
 } as const;
 
+/** A kind of request or task, which is a row of `GATE`. */
 export type GatedActivity = keyof typeof GATE;
 
 type Shard = Pick<ShardMachine, "received" | "split">;

@@ -4,8 +4,8 @@
  * freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So a shard is
  * as full as its host, and refuses its largest users first.
  *
- * Invariant: these budgets affect only whether the runner accepts a command or message. Applying an entry never depends
- * on them, because replicas have different heaps.
+ * Invariant: these budgets affect only whether new work is accepted: commands, messages and effects. Applying an entry
+ * never depends on them, because replicas have different heaps.
  */
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
@@ -88,7 +88,7 @@ const SHARE_MIN = 1 / 64;
  * while another shard fills the host.
  */
 const EVEN_SHARE_MIN = 1 / 4;
-/** A proposed effect is assumed to take this many times its counted size in the heap. */
+/** An effect takes up to this many times its counted size in the heap, so proposed effects are charged that much. */
 const PROPOSED_FACTOR = 3;
 /** How long the sums are cached, because adding up all shards for each command would cost too much. */
 const SUMS_MS = 20;

@@ -15,6 +15,7 @@ export interface OlderRow {
   readonly from: number;
 }
 
+/** True if the collection `name` has a `migrate` function for its rows. */
 export function hasMigrate({ collections }: ObjectDefinition, name: string): boolean {
   return collections?.[name]?.migrate !== undefined;
 }

@@ -32,8 +32,9 @@ const ROUND_MS = 1_000;
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
- * How long the last replica with the old version keeps running commands when its host closes. If all hosts are being
- * stopped, for example to roll back, the others are gone by then, and migrate nothing.
+ * How long the last replica with the old version keeps running commands when its host closes, before it withdraws its
+ * announcement. If all hosts are being stopped, for example to roll back, the others are gone by then, and migrate
+ * nothing.
  */
 const LINGER_MS = 2_000;
 /** The longest time that `withdraw` takes after the host's effects have ended. */

@@ -25,6 +25,7 @@ const TRANSIENT_CODES: readonly ErrorCode[] = [
   "DL_ERR_TIMEOUT",
 ];
 
+/** A log entry with the outcomes of slow commands or tasks, and the options for proposing it. */
 export interface SlowProposal {
   readonly entry: Uint8Array;
   /** Timeout of each attempt. */
@@ -33,6 +34,7 @@ export interface SlowProposal {
   isClosed(): boolean;
 }
 
+/** Proposes the entry, and proposes it again after the transient errors of a leader election, for up to `KEEP_MS`. */
 export function proposeAcrossTerms(
   replica: Pick<ReplicaPort, "env" | "propose">,
   { entry, timeoutMs, onlyDeletes, isClosed }: SlowProposal,

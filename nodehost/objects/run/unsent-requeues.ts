@@ -15,6 +15,10 @@ import type { ShardId } from "../../../shared/types/ids.js";
 const FILE = "handed-back.json";
 const FILE_BYTES_MAX = 16 * 1024 * 1024;
 
+/**
+ * An effect attempt that a planned stop has interrupted, and that must be requeued in the log. `label` is the effect's
+ * id.
+ */
 export type Requeue = readonly [shardId: ShardId, replicaId: number, taskId: number, attempt: number, label: string];
 
 export class UnsentRequeues {

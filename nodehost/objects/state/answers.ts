@@ -24,8 +24,8 @@ export const SWEEP_MS = 10_000;
 /** Memory of a stored answer besides its value. */
 const ANSWER_BYTES = 200;
 /**
- * A call whose deadline (`latestMs`) is further ahead than this is treated as having an idempotency key. Clients that
- * confirm their answers choose at most 270 s; an Idempotency-Key needs 300 s.
+ * A client's first call whose deadline (`latestMs`) is further ahead than this is treated as having an idempotency key.
+ * Clients that confirm their answers choose at most 270 s; an Idempotency-Key needs 300 s.
  */
 const KEYED_MS = 285_000;
 /** Truncates a call's fingerprint to 30 bits, because V8 stores such a number without an allocation. */
@@ -243,6 +243,10 @@ export class Answers {
   }
 }
 
+/**
+ * Returns what ties a call's stored answer to that call: its caller, its fingerprint, and whether it has an idempotency
+ * key.
+ */
 export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): AnswerBinding {
   const isKeyed = id.number === 1 && id.latestMs - nowMs > KEYED_MS;
   return { caller: call.caller ?? "", fingerprint: fingerprintOf(call), isKeyed };

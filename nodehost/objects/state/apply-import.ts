@@ -37,8 +37,9 @@ export interface ImportRule {
    */
   readonly missingPages?: number | undefined;
   /**
-   * If set, the import is applied only if the object still has this many timers (`countTimers`). The revision is not
-   * enough: a timer that only sends a message fires without changing it, and the import would then set that timer again.
+   * If set, the outcome is applied only if the object still has this many timers (`countTimers`). The revision is not
+   * enough: a timer that only sends a message fires without changing it, and the import would then set that timer
+   * again.
    */
   readonly timerCount?: number | undefined;
 }

@@ -27,6 +27,7 @@ import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 import { TaskKind } from "./task.js";
 import type { Task } from "./task-store.js";
 
+/** The prefix in the table of rows under which the segments of the change log are stored. */
 export const CHANGES = "changes";
 
 /** Segment size and trimming limits. All replicas must apply an entry alike, so these must never change. */
@@ -61,6 +62,7 @@ export interface ChangeItem extends ObjectName {
   readonly end: number;
 }
 
+/** The part of a change log that is stored in the snapshot header: its settings, offsets and newest items. */
 export interface ChangeLogHead {
   /** Differs between the logs of different shards, and each time that a log is turned on. Children inherit it. */
   readonly id: number;

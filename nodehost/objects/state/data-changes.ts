@@ -55,6 +55,10 @@ export interface IndexDeclareEntry extends IndexDeclaration {
 /** Replaces an index value that could not be calculated, and is followed by the reason. It sorts before all values. */
 export const INDEX_FAILURE_MARKER = "!";
 
+/**
+ * The content of an `indexPage` entry: the values of a page of objects in some of a type's indexes. From feature level
+ * 4 on.
+ */
 export interface IndexPage {
   readonly type: string;
   /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
@@ -69,6 +73,7 @@ export interface ObjectIndexValues extends IndexDeclaration {
   readonly values: readonly string[];
 }
 
+/** The changes that one outcome makes to an object's collections and index values. */
 export interface DataChanges {
   /** The object was removed and made again, or replaced by an import. */
   readonly isReset: boolean;
@@ -81,6 +86,7 @@ export interface DataChanges {
   readonly indexed: ObjectIndexValues | undefined;
 }
 
+/** The index values that an index build has computed for one object, at this revision. */
 export interface IndexBuildObject {
   readonly key: string;
   readonly revision: number;
@@ -89,6 +95,10 @@ export interface IndexBuildObject {
   readonly values: readonly string[];
 }
 
+/**
+ * The content of a `fill` entry: the values of a page of objects in all indexes of a type. Only feature level 3 uses
+ * it; later levels use `IndexPage`.
+ */
 export interface IndexBuildPage extends IndexDeclaration {
   readonly type: string;
   readonly id: number;
@@ -97,6 +107,7 @@ export interface IndexBuildPage extends IndexDeclaration {
   readonly objects: readonly IndexBuildObject[];
 }
 
+/** The content of a `stage` entry: one part of the rows that an import uploads ahead of their object. */
 export interface StagedRowsPart {
   readonly timeMs: number;
   readonly id: string;
@@ -213,6 +224,7 @@ export function readIndexPage(r: ValueReader): IndexPage {
   };
 }
 
+/** Builds the entry that counts the next page of a type's objects by version (version-counts.ts). */
 export function recountEntry(type: string): Uint8Array {
   return beginEntry(EntryKind.Recount).text(type).finish();
 }
@@ -225,6 +237,7 @@ export function readStage(r: ValueReader): StagedRowsPart {
   return { timeMs: r.varint(), id: r.text(), part: r.varint(), rows: r.items(readRow) };
 }
 
+/** Builds the entry that discards these staged rows of imports, and removes some unreferenced rows. */
 export function sweepEntry(stagedIds: readonly string[]): Uint8Array {
   return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();
 }

@@ -46,8 +46,8 @@ import {
  */
 const FULLNESS = { writes: 1, waits: 2 };
 /**
- * Each commit compares all tasks and stored answers with their copy on disk. So a commit is not worthwhile until the
- * uncommitted changes reach this fraction of the size of those tasks and answers.
+ * Each LMDB commit compares all tasks and stored answers with their copy on disk. So a commit is not worthwhile until
+ * the unwritten changes reach this fraction of the size of those tasks and answers.
  */
 const WORK_SHARE = 1 / 2;
 
@@ -179,7 +179,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#fullness(this.#usableStore()) >= (this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits);
   }
 
-  /** The size of the uncommitted changes, as a fraction of what this shard may keep in memory. */
+  /** The size of the changes that are not durable yet, as a fraction of what this shard may keep in memory. */
   #fullness({ changedBytes, changedPageBytes }: DiskStore): number {
     const leastBytes = Math.min(TRANSACTION_BYTES_MAX, 1 + WORK_SHARE * this.workBytes());
     return Math.min(this.#account.weigh(changedBytes, changedPageBytes), changedBytes / leastBytes);

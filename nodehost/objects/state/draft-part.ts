@@ -18,6 +18,7 @@ import {
  */
 export class Mistake extends TypeError {}
 
+/** What a `DraftNode` needs from the `Draft` to which it belongs. A "part" is one object or array within the state. */
 export interface DraftNodeOwner {
   /** Throws if the part may not be changed now. */
   checkWrite(part: DraftNode, key: string | symbol | undefined): void;

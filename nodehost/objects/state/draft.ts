@@ -32,6 +32,7 @@ import { datesIn, millisecondsOf } from "../../../shared/objects/value-kinds.js"
 import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-part.js";
 import { FIRST_LEVEL } from "./entry.js";
 
+/** The operation codes in the encoded changes of a state. The top of this file describes them. */
 export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;
 

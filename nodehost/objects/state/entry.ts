@@ -133,6 +133,7 @@ export function messagesEntry(fromShardId: number, messages: readonly SentMessag
   return w.finish();
 }
 
+/** Builds the entry that removes these delivered messages from the outbox. */
 export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
   const w = beginEntry(EntryKind.Delivered).varint(messages.length);
   for (const { number } of messages) w.varint(number);
@@ -157,10 +158,12 @@ export function holdEntry(hold: BackupHold): Uint8Array {
   return writeHold(beginEntry(EntryKind.Hold), hold).finish();
 }
 
+/** Builds the entry that lowers the last message number received from a shard, from `last` to `lower`. */
 export function rewindEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
 }
 
+/** Builds the entry that records that a process crashed while this task ran (crash-guard.ts). */
 export function suspectEntry(taskId: number, processId: number): Uint8Array {
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }

@@ -149,6 +149,9 @@ export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Arra
   return w.finish();
 }
 
+/**
+ * Builds the entry for an import's outcomes. The effects of the objects that they replace are given up with `failure`.
+ */
 export function replaceEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
   return writeFinalFailure(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();
 }

@@ -11,6 +11,7 @@ import type { Table } from "../table/port.js";
 import type { StoredObject } from "./stored-object.js";
 import { objectIdOf } from "./task-store.js";
 
+/** This and the next two constants are prefixes in the table of rows. The top of this file describes their rows. */
 export const HELD_OBJECTS = "heldObjects";
 export const IMPORTS = "imports";
 export const ASKS = "asks";

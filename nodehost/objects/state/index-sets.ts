@@ -41,6 +41,7 @@ export interface StoredIndex {
   readonly failed: number;
 }
 
+/** The stored indexes of one object type. */
 export interface IndexSet {
   /** The version of the object type that last declared these indexes. */
   readonly version: number;
@@ -48,7 +49,7 @@ export interface IndexSet {
   readonly indexes: readonly StoredIndex[];
 }
 
-/** The parts of the shard's data that the indexes change. */
+/** What `IndexSets` needs from `ShardData`, which contains it: the tables, and the functions that change them. */
 export interface IndexOwner {
   readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;

@@ -774,7 +774,8 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Hashes the state as it is at the time of the call, by adding the hashes of all parts. Yields through `nextStep`.
+   * Hashes the state as it is at the time of the call, by adding the hashes of all parts. It calls `nextStep` in
+   * between, so that other work can run.
    */
   async [HASH_IN_STEPS](nextStep: NextStep): Promise<string> {
     const { objects, rows } = this.#data.tables;

@@ -79,10 +79,12 @@ export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
   return writeExtension(writeMessage(w.varint(message.number), message), message);
 }
 
+/** Reads a numbered plain message from a `Messages` log entry. */
 export function readSent(r: ValueReader): SentMessage {
   return numbered(r.varint(), readPlainMessage(r));
 }
 
+/** Reads a numbered message, ask or reply from an `Envelopes` log entry. */
 export function readSentEnvelope(r: ValueReader): SentMessage {
   return numbered(r.varint(), readEnvelope(r));
 }

@@ -28,10 +28,14 @@ import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-change
 import { readTaskResult, type TaskResult } from "./task-store.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
+/**
+ * What an outcome does to the state: nothing, applies changes to it, replaces the whole state, or removes the object.
+ */
 export const StateChange = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
 
 const USUAL_OUTCOME_BYTES = 64;
 
+/** How one run of a method has ended, with its encoded value or its error. `kind` is an `AnswerKind`. */
 export interface Answer {
   readonly kind: number;
   /** Code of a refusal, or the text of a failure. */
@@ -82,7 +86,7 @@ export interface Outcome {
 type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
 /**
- * A call of an applied entry, with its answer. Like `Stored`, it is a class because V8 would pretenure an object
+ * A call of an applied entry, with its answer. Like `StoredObject`, it is a class because V8 would pretenure an object
  * literal.
  */
 export class AnsweredCall implements CallId {
@@ -247,6 +251,7 @@ export class EntryReader {
   }
 }
 
+/** An outcome as a replica reads it from a log entry, without the bytes of its state change. */
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
 
 /**

@@ -12,12 +12,13 @@ export interface Provenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
   /**
-   * The seed from which the ids of the effects that this task starts are derived (run/work-ids.ts). With "" the ids are
-   * random.
+   * The seed from which the ids of the effects that this task starts, and the seeds of its timers, alarms and messages,
+   * are derived (run/work-ids.ts). With "" they are random.
    */
   readonly seed: string;
 }
 
+/** The bit in a task's stored kind that says that a provenance follows. */
 export const HAS_PROVENANCE = 0x80;
 
 /** The seed of a timer or alarm that was stored without one. */
@@ -33,6 +34,7 @@ export function readProvenance(r: ValueReader): Provenance {
   return { version: r.varint(), seed: r.text() };
 }
 
+/** Writes a task's kind, followed by its provenance if it has one. */
 export function writeKind(w: ValueWriter, kind: number, provenance: Provenance | undefined): ValueWriter {
   return provenance === undefined ? w.u8(kind) : writeProvenance(w.u8(kind | HAS_PROVENANCE), provenance);
 }

@@ -6,7 +6,7 @@
  *   rows     number of a collection, row key → value, perhaps with its version (stored-object.ts)
  *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
  *   indexes  type → IndexState, at feature level 3. From level 4 on, see index-sets.ts
- *   staged   id → Staged: rows that an import has sent ahead of their object
+ *   staged   id → StagedRows: rows that an import has sent ahead of their object
  *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
  *   timers, due, held: timer-rows.ts
  *   heldObjects, imports, asks: import-rows.ts
@@ -94,6 +94,7 @@ export interface IndexState extends IndexDeclaration {
 /** Identifies and counts the rows that are stored under one collection id. */
 type Rows = Pick<CollectionHead, "id" | "size" | "last">;
 
+/** The rows of one collection that an import has uploaded ahead of their object, in `parts` entries so far. */
 export interface StagedRows extends Rows {
   readonly parts: number;
   /** The time at which the last part was stored. */

@@ -10,7 +10,8 @@
  *
  * A restored shard is paused until an operator resumes it, because the original may have run its tasks already. The
  * pause is stored in the map of received message numbers, under shard 0, which never sends. That way it fits into the
- * snapshots of every version, and a rewind of that row ends it. The phases of a frozen shard are in split.ts.
+ * snapshots of every version, and a `rewind` entry that lowers shard 0's number ends the pause. The phases of a frozen
+ * shard are in split.ts.
  */
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { rewindEntry } from "./entry.js";

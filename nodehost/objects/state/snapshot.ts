@@ -16,8 +16,8 @@
  * writes version 4 while it lists effects that were given up, and version 5 once it has had a part in a split. It
  * writes version 6 while its change log is on.
  *
- * The first snapshot of a child is written before its numbers are known. They are `UNKNOWN_FRAME_COUNT`, and an empty
- * frame ends each part.
+ * The first snapshot of a child is written before the number of frames in each part is known. Its head has
+ * `UNKNOWN_FRAME_COUNT` for each, and an empty frame ends each part.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -119,6 +119,7 @@ export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink,
 /** The head, with the number of frames in each of the other parts. */
 export type HeadView = SnapshotHead & Readonly<Record<Section, { readonly length: number }>>;
 
+/** Returns the snapshot format version with which this state is written. */
 export function versionOf({ level, rows, givenUp, split, changeLog }: HeadView): number {
   if (changeLog !== undefined) return 6;
   if (split.splitId > 0) return 5;

@@ -87,6 +87,7 @@ export function isDeliveryToSelf(split: SplitState, r: ValueReader): boolean {
   return acceptsMessagesFrom(split, from);
 }
 
+/** True unless the shard is frozen for a split. While it empties its outbox, it still accepts its own messages. */
 export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardId): boolean {
   return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
 }
@@ -109,6 +110,7 @@ export function afterSplitStep(split: SplitState, kind: number, r: ValueReader, 
   return { ...NEVER_SPLIT, splitId, phase: SplitPhase.Retired, sealedIndex: split.sealedIndex, children };
 }
 
+/** True if the shard is sealed for the split with this id, so that nothing changes that a child inherits. */
 export function isSealedBy({ phase, splitId }: SplitState, id: number): boolean {
   return phase === SplitPhase.Sealed && splitId === id;
 }

@@ -76,6 +76,7 @@ export interface ObjectRefs {
   readonly baseVersion: number;
 }
 
+/** What an object stores about one of its collections. The rows themselves are in the table of rows. */
 export interface CollectionHead {
   readonly name: string;
   /** The keys of the collection's rows begin with this id. `clear` assigns a new id. */

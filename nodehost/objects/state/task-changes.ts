@@ -35,7 +35,7 @@ export interface TaskChange {
   readonly provenance?: Provenance | undefined;
 }
 
-/** One attempt of an effect. */
+/** Identifies one attempt of an effect, which a replica claims in the log before it runs the attempt. */
 export interface Claim {
   readonly id: number;
   readonly attempt: number;

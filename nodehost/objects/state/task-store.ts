@@ -339,10 +339,12 @@ export function qualifiedEffectName(task: Pick<Message, "type" | "name">): strin
   return `${task.type} ${effectNameOfTask(task)}`;
 }
 
+/** True if the task is not retried automatically, because it has crashed a host (crash-guard.ts). */
 export function isStopped({ dueMs, failures }: Task): boolean {
   return dueMs === NEVER_MS && failures > 0;
 }
 
+/** True if the task waits for a host with a newer version of its object type (run/gate.ts). */
 export function awaitsVersion({ dueMs, failures }: Task): boolean {
   return dueMs === AWAITS_VERSION_MS && failures > 0;
 }

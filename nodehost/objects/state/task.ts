@@ -18,7 +18,8 @@ import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared
 import { HAS_PROVENANCE, type Provenance, readProvenance, writeKind } from "./provenance.js";
 
 /**
- * These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with the name `ALARM`.
+ * The kinds of tasks. These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with
+ * the name `ALARM`.
  */
 export const TaskKind = { Message: 0, Ask: 1, Reply: 2, Timer: 3, Expiry: 4, Effect: 5, Result: 6, Alarm: 7 } as const;
 type Kind = typeof TaskKind;
@@ -169,6 +170,7 @@ export function replyTo(ask: Ask, answer: Completion): Reply {
   };
 }
 
+/** Builds the task that passes an effect's completion to its `done` or `failed` handler. */
 export function resultOfEffect(effect: Effect, completion: Completion): Result {
   const { type, key, args, provenance, incarnation, label } = effect;
   const name = `${effectNameOfTask(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;

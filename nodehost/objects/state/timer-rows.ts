@@ -13,6 +13,7 @@ import type { Table } from "../table/port.js";
 import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
+/** This and the next constant are prefixes in the table of rows. The top of this file describes their rows. */
 export const TIMERS = "timers";
 export const HELD_TIMERS = "held";
 

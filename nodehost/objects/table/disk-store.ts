@@ -44,6 +44,7 @@ const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
  */
 const LATE_READ_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
 
+/** The record in table 0, which describes the whole store. */
 export interface Summary {
   readonly version: number;
   readonly isComplete: boolean;

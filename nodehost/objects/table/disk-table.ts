@@ -33,8 +33,8 @@ class Prefix<Value> {
   readonly kind: ValueKind<Value>;
   readonly slots = new Map<string, Slot<Value>>();
   /**
-   * Keys that were added since the last commit. A scan of LMDB may miss them: they are not there yet, or lie in one of
-   * the `gaps`.
+   * The existing keys that were added and whose slots are still changed, that is, not durable yet. A scan of LMDB may
+   * miss them: they are not there yet, or lie in one of the `gaps`.
    */
   readonly added = new SortedKeys();
   /** Runs of deleted keys that LMDB still has. */
@@ -86,6 +86,7 @@ class Slot<Value> extends CachedSlot {
   }
 }
 
+/** Where a `DiskTable` keeps its data: its records in LMDB, and the shared cache. */
 export interface DiskTableBacking {
   /** The table's number, which is the first byte of its LMDB keys. */
   readonly number: number;

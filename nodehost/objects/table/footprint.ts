@@ -12,10 +12,12 @@ const ENTRY_HEAP_BYTES = 80;
  */
 const PAGED_HEAP_BYTES = 10;
 
+/** The memory that a stored value takes, and the size of its encoding. */
 export interface Footprint extends MemoryUse {
   readonly encodedBytes: number;
 }
 
+/** The running total of the footprints of a table's keys and values. */
 export class Footprints implements Footprint {
   encodedBytes = 0;
   heapBytes = 0;

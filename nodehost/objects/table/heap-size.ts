@@ -1,6 +1,7 @@
 /**
  * Estimates the memory of a decoded value. The size of its encoding says little: `[1, 2]` has 6 bytes there, and 184 in
- * the heap. The numbers are those of V8 with pointers of 8 bytes, and disk-table.integration.test.ts compares them with the heap.
+ * the heap. The numbers are those of V8 with pointers of 8 bytes, and disk-table.integration.test.ts compares them with
+ * the heap.
  */
 import { isBytes } from "../../../shared/kinds.js";
 import { isDictionary, isIndex, isMap, isPlain, isSet, type Plain } from "../../../shared/objects/value-kinds.js";

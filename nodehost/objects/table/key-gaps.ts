@@ -13,6 +13,7 @@ interface Gap {
   readonly to: string;
 }
 
+/** A sorted set of keys that still contains deleted keys, which are "hidden". */
 export interface KeySource {
   /** Returns the keys of the range in its scan direction, including the hidden keys. */
   read(range: KeyRange): Iterable<string>;

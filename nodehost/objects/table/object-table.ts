@@ -38,6 +38,7 @@ const TREE_RATIO_MAX = 1 + 1 / 64;
  */
 const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 
+/** Tells an `ObjectTable` how to hash, encode and measure its values, also while they are encoded. */
 export interface ObjectKind<Value> extends ValueKind<Value> {
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
@@ -156,9 +157,9 @@ class Slot<Value> extends CachedSlot {
   }
 
   /**
-   * Writes the value into its page and returns true, if the value is small enough. This happens early because most
-   * values change only once before their eviction, and their page is then still in the CPU cache. `size` is `sizeOf`
-   * the value.
+   * Writes the value into its page and returns true, if the value is small enough. Writing now is cheaper than at the
+   * eviction: most values change only once before they are evicted, and their page is still in the CPU cache now.
+   * `size` is `sizeOf` the value.
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;

@@ -1,7 +1,7 @@
 /**
  * An ordered table, in which the state machine of an object shard keeps values of one kind. Each key belongs to a named
- * prefix. The keys under one prefix are ordered as JavaScript compares strings. table.integration.test.ts is the test suite of this
- * port.
+ * prefix. The keys under one prefix are ordered as JavaScript compares strings. table.integration.test.ts is the test
+ * suite of this port.
  *
  * Invariant: values are never changed in place, so a view may share them with its table.
  */

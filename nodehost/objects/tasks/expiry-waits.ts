@@ -22,8 +22,8 @@ const POLL_MS = 100;
 const ASK_AGAIN_MS = 1_000;
 
 /**
- * The object that a call targets. `origin` identifies a call from the object's own effect, which may run even though
- * the object has expired.
+ * The object that a call targets. `origin` identifies a call from the object's own effect. Such a call may run although
+ * the object has expired, but only if the expiry waits for that effect (overdue-effects.ts).
  */
 export type CallTarget = ObjectName & { readonly origin?: EffectCallOrigin | undefined };
 

@@ -23,8 +23,9 @@ import { isMessage } from "../state/task-store.js";
 /** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;
 /**
- * At this multiple of its budget for failed messages, the shard refuses all deliveries. This backstop is needed because
- * senders learn late that an object accepts no more messages, and senders of version 0.2 never do.
+ * The shard refuses all deliveries once the messages that have failed, together with those that wait for capacity to
+ * send, exceed this multiple of its budget for failed messages. This backstop is needed because senders learn late that
+ * an object accepts no more messages, and senders of version 0.2 never do.
  */
 const BACKLOG_FACTOR = 3;
 
