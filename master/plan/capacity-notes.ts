@@ -23,9 +23,10 @@ const TEXTS = {
   heap: { one: "in its heap", many: "in their heaps", remedy: "add a host, or raise --max-old-space-size" },
 };
 
+/** What `status` says about one resource (disk or heap) of all hosts. */
 export interface ResourceNotes {
   readonly lines: string[];
-  /** Number of hosts with a warning. */
+  /** The number of hosts with a warning that the resource is full or nearly full. */
   readonly nearlyFull: number;
   /** True if a repair lacks free space now, or would lack it after the loss of one machine. */
   readonly isShort: boolean;

@@ -22,6 +22,7 @@ import type { BalancingExclusion, EvacuationReason, PlanningRestriction, ShardHo
 /** A repair waits at least this long for a busy host, even with a short `downAfter`. */
 const BUSY_WAIT_MS_MIN = 60_000;
 
+/** The inputs of one planning pass, and the decisions that the pass has made so far. */
 export class PlanContext {
   readonly view: PlanView;
   readonly current: CurrentReports;
@@ -268,7 +269,8 @@ export class PlanContext {
 
   /**
    * Records that an operator has chosen the shard's leader. Neither balancing nor the operator's custom planner module
-   * moves that leadership for `coolMs`.
+   * moves that leadership for `coolMs`. For balancing, a restart of the leader's host ends that time early (see
+   * `isLeaderChosen`).
    */
   noteLeaderChosen(shardId: ShardId, replicaId: ReplicaId): void {
     this.memory.startCooldown(["leaderChosen", shardId]);

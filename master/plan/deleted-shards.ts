@@ -15,6 +15,7 @@ import type { PlannedAction } from "./types.js";
 
 const AT_ONCE = 256;
 
+/** Collects the deleted shards whose records (tombstones) can be removed from shard 0 in this pass. */
 export class TombstoneCollector {
   readonly #ctx: PlanContext;
   readonly #shardIds: ShardId[] = [];

@@ -31,6 +31,7 @@ interface HostSight {
   readonly heapFull: boolean | undefined;
 }
 
+/** Tracks the shards that the next planning pass must check. */
 export class DirtyShards {
   #db: MasterView | undefined;
   /** True if all shards must be checked. No list of changed shards is kept then. */

@@ -13,6 +13,7 @@ import type { MemberFacts } from "./member-facts.js";
 import { matchesHostFilters } from "./placement/placement-rules.js";
 import type { ShardFacts } from "./shard-facts.js";
 
+/** Why a leadership is transferred. The purpose selects the column of `LEADER_ELIGIBILITY`. */
 export type LeaderTransferPurpose =
   /** Balancing wants to follow the shard's placement rule for leaders, or to even out leaders or load. */
   | "balance"

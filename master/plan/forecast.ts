@@ -150,6 +150,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   return isPlaced;
 }
 
+/** The predicted effect of giving a shard another spec. */
 export interface ChangeForecast {
   readonly lines: readonly string[];
   /** Why the new spec cannot be fulfilled; empty if it can. */

@@ -17,6 +17,7 @@ import { buildHostRequestAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 import type { Wait, ZombieKeptReason } from "./waits.js";
 
+/** The result of a rule that needs no operation: its actions, their descriptions for the status, and its waits. */
 export interface Housekeeping {
   readonly actions: readonly PlannedAction[];
   readonly doing: readonly string[];
@@ -59,6 +60,7 @@ function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaI
   return reports.dataOn(hostId, shard.shardId)?.includes(replicaId) === true;
 }
 
+/** The arguments of `buildRetriedRequest`. `text` is the reason to show, and `key` begins the request id. */
 export interface HousekeepingRequest {
   readonly ctx: PlanContext;
   readonly shard: Pick<ShardRecord, "shardId">;

@@ -37,6 +37,7 @@ export type EvictionReason =
   /** The member's host is draining or removed. */
   | "hostDraining";
 
+/** What the planner has derived about one member of a shard in this pass. */
 export interface MemberFacts {
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;

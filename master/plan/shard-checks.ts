@@ -25,8 +25,8 @@ import type { Wait } from "./waits.js";
  */
 const ALWAYS_CHECKED_MAX = 64;
 /**
- * The number of waiting shards that one pass checks again. Without this limit, a slow pass would make all waiting
- * shards due, which would make the next pass slow too.
+ * The maximum number of waiting shards that one pass checks again in rotation. Without this limit, a slow pass would
+ * make all waiting shards due, which would make the next pass slow too.
  */
 const RECHECKS_MAX = 128;
 /**
@@ -35,6 +35,7 @@ const RECHECKS_MAX = 128;
  */
 const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
 
+/** Checks the shards of one planning pass, and collects their statuses and the actions that they need. */
 export class ShardChecks {
   readonly tombstones: TombstoneCollector;
   /** The checked shards that need an action. */

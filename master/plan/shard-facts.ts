@@ -13,6 +13,7 @@ import { type MemberFacts, memberFacts } from "./member-facts.js";
 import { matchNonVoterSlots, type NonVoterSlots } from "./placement/non-voter-slots.js";
 import { type ShardVerdict, verdictOf } from "./verdict.js";
 
+/** What the planner has derived about one shard in this pass, from its record and the hosts' reports. */
 export interface ShardFacts {
   readonly shard: ShardRecord;
   readonly operation: Operation | undefined;

@@ -215,8 +215,9 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
 }
 
 /**
- * True if the operation continues while its shard is on hold. Only two do: the creation of the shard, and the removal
- * of a non-voting member that a canceled operation left behind.
+ * True if the operation continues while its shard is on hold. That applies to the creation of the shard, and to the
+ * removal of a non-voting member that a canceled operation left behind. Recoveries, restores and splits also continue,
+ * but do not depend on this check.
  */
 function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefined): boolean {
   const target = steps[0]?.targets[0];

@@ -86,6 +86,7 @@ export interface PlannerModuleResult {
   readonly problem: string;
 }
 
+/** The input of a planning pass: the state of shard 0, the failure detector's view, the reports, and the settings. */
 export interface PlanView {
   readonly db: MasterView;
   readonly detector: DetectorView;
@@ -126,7 +127,10 @@ export interface PlanView {
    * `VoterSpreadTracker.crowded`). Default: none.
    */
   readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
-  /** The size of a jump of the hosts' clocks that the time of objects has not followed yet. Default 0. */
+  /**
+   * If the hosts' clocks have jumped and the time that objects see has not followed yet, the size of that jump. Default
+   * 0.
+   */
   readonly clockStepMs?: number | undefined;
   /** True while this master is making a backup, during which no split may begin. Default false. */
   readonly isBackingUp?: boolean | undefined;

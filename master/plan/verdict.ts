@@ -23,8 +23,12 @@ import { refusesWritesOnFullHeap } from "./placement/resources.js";
 /** Matches the host versions (0.0 to 0.6) whose replicas do not report that they refuse writes. */
 const NO_REFUSALS = /^0\.[0-6](\.|$)/;
 
+/**
+ * Whether a leader or a quorum is shown by current reports, is presumed to exist despite missing reports, or is lost.
+ */
 export type Certainty = "confirmed" | "presumed" | "lost";
 
+/** The assessment of a shard's leader, quorum, acceptance of writes, and spread. */
 export interface ShardVerdict {
   /**
    * The leader is "confirmed" if a current report shows it with the confirmed membership. Only a confirmed leader is
@@ -95,7 +99,7 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
   if (refusal?.cause === "log") return `the log of its leader's host ${leaderHostId} is full`;
   if (refusal?.cause === "disk") return `the disk of its leader's host ${leaderHostId} is full`;
   if (refusal !== undefined) {
-    // A peer does not tell the leader which of its limits it has reached, so look at the peer's own report.
+    // A peer does not tell the leader which of its limits it has reached, so check the peer's own report.
     const cause = refusal.peerId !== "" && refusalOn(refusal.peerId)?.cause === "memory" ? "memory" : refusal.cause;
     return `the ${cause} of host ${refusal.peerId || leaderHostId} is full`;
   }

@@ -20,6 +20,7 @@ interface Replica {
   readonly hostId: HostId;
 }
 
+/** A reason why a shard, an operation or the whole planner waits, or a note that is shown among those reasons. */
 export type Wait = PlannerWait | ShardWait | OperationWait | Finding;
 
 /** A shared empty list of waits, so that a healthy shard allocates no list of its own. */
@@ -51,6 +52,7 @@ type PlannerWait =
   | Case<"unevenReplicas", Imbalance & { obstacles: readonly ReplicaBalanceObstacle[] }>
   | Case<"moduleFailed", { problem: string }>;
 
+/** A wait because a keyspace needs a split for `reason`, but `obstacle` prevents it. */
 export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
 export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
@@ -121,6 +123,7 @@ export type HostObstacle =
   | Case<"noRoom", { name: ResourceName }>
   | Case<"noApp" | "otherRegion" | "filters" | "noLabel" | "sameLabel", { name: string }>;
 
+/** How many hosts a placement has rejected because of the same obstacle. */
 export interface HostRejectionCount {
   readonly obstacle: HostObstacle;
   readonly hosts: number;
@@ -139,8 +142,10 @@ export type QuorumGuardObstacle =
   | Case<"notLive" | "votes", { replicaId: ReplicaId }>
   | Case<"noQuorumAfter", { live: number; voters: number; quorum: number }>;
 
+/** Why a replica that does not seem to be a member (a zombie) is not stopped or removed yet. */
 export type ZombieKeptReason = "unconfirmed" | "noLeader" | "leaderUnconfirmed" | "memberElsewhere" | "newerMembership";
 
+/** Why an initial member of a new shard does not count as running yet. */
 export type InitialMemberState =
   | Case<"hostRemoved" | "dataSetLost" | "hostDown" | "hostRefused" | "dataGone">
   | Case<"unlisted" | "restarting" | "inContact" | "notStarted">
@@ -151,11 +156,13 @@ export interface InitialMember extends Replica {
   readonly state: InitialMemberState;
 }
 
+/** What a split waits for before it can be published, which gives the parent's slots to its children. */
 export type SplitPreparation =
   | Case<"freeze" | "messages">
   | Case<"leader", { shardId: ShardId | undefined }>
   | Case<"replica", Replica & { shardId: ShardId }>;
 
+/** The state of a split that shards report, but that shard 0 does not know (split/unknown-split.ts). */
 export type UnknownSplit =
   | Case<"frozenChild" | "frozenParent", { splitId: number }>
   | Case<"noKeyspace" | "notRecorded", { children: readonly ShardId[] }>
@@ -164,6 +171,7 @@ export type UnknownSplit =
 /** Why balancing must skip a shard: an operator's hold, or a `balance` placement rule. */
 export type BalancingExclusion = ShardHoldWait | Case<"balanceRule", { balance: "off" | "planner" }>;
 
+/** Why replica balancing does not run at all at the moment. */
 export type BalanceObstacle =
   | Case<"repairs" | "window" | "hostsMissing" | "hostsFailing">
   | Case<"hostAway", { hostId: HostId; state: HostState }>
@@ -191,6 +199,7 @@ export type LeaderlessHostCause = "hostCrashed" | "hostNew" | "diskFull" | "unhe
 /** Why balancing does not move a replica between two hosts. */
 export type ReplicaBalanceObstacle = "placement" | "capacity" | "heldBack" | "movedRecently" | "changing" | "moveLimit";
 
+/** Why no replica is moved away from a nearly full host (balance/relief.ts). */
 export type ReliefObstacle =
   | Case<"restrained", { restraint: PlanningRestriction }>
   | Case<"heldBack", { by: BalancingExclusion }>

@@ -31,6 +31,7 @@ export interface ConnectionCloseReason {
   readonly refusedBy: "us" | "peer" | undefined;
 }
 
+/** The object that uses a `Connection`. It decides whether to admit the peer, and receives the connection's events. */
 export interface ConnectionOwner {
   /** Throws an OpError to refuse the peer. */
   admit(peer: Hello, lane: Lane): void;

@@ -23,6 +23,7 @@ export interface DetailedStats extends TransportStats {
   readonly refusedConnections: number;
 }
 
+/** The mutable statistics of one transport. */
 export class Counters {
   connections = 0;
   messagesSent = 0;
@@ -53,6 +54,7 @@ export interface CoreOptions {
   readonly tls?: TransportTls | undefined;
 }
 
+/** The state that all connections of one transport share. */
 export class TransportCore {
   readonly env: Env;
   readonly tls: TransportTls | undefined;

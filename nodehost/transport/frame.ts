@@ -186,7 +186,7 @@ export class FrameReader {
   }
 }
 
-/** A copy in a buffer of its own. `slice` of a Node Buffer would return a view. */
+/** Copies the bytes into a new buffer. `slice` of a Node Buffer would return a view. */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(bytes.length);
   copy.set(bytes);

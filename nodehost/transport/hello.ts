@@ -32,6 +32,7 @@ const NONCE = /^[0-9a-f]{16}$/;
 export const Lane = { Messages: 0, Snapshot: 1 } as const;
 export type Lane = (typeof Lane)[keyof typeof Lane];
 
+/** The content of a Hello frame: the sender's identity, and the purpose of the connection. */
 export interface Greeting {
   readonly lane: Lane;
   readonly hello: HelloWithBuild;
@@ -44,6 +45,7 @@ export interface HelloWithBuild extends Hello {
   readonly clock?: HelloClock | undefined;
 }
 
+/** The reading of the sender's wall clock that a hello carries. */
 export interface HelloClock {
   /** The sender's time when it wrote the hello, in milliseconds since 1970. */
   readonly timeMs: number;
@@ -51,6 +53,7 @@ export interface HelloClock {
   readonly machine: string;
 }
 
+/** The sender's build as a hello carries it, with the feature level that the sender requires. */
 export interface HelloBuild extends Build {
   /** Peers that do not support this feature level are refused. */
   readonly requiredLevel: number;

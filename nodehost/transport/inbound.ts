@@ -25,6 +25,7 @@ export interface InboundHost {
   ended(inbound: Inbound): void;
 }
 
+/** A connection that this host has accepted. It receives either Raft messages or one snapshot. */
 export class Inbound implements ConnectionOwner {
   readonly #host: InboundHost;
   readonly #core: TransportCore;

@@ -33,6 +33,9 @@ export function dial(core: TransportCore, address: string, lane: Lane, owner: Co
   return new Connection({ core, socket, owner, lane, needsLookup: isIP(host) === 0 });
 }
 
+/**
+ * The outgoing connection for messages to one other host, with its batch of unsent messages and its reconnect backoff.
+ */
 export class Peer implements ConnectionOwner {
   readonly target: Target;
   /** Set by the transport while this peer is in its list of peers to flush. */
@@ -61,7 +64,10 @@ export class Peer implements ConnectionOwner {
     this.#batch = new MessageBatch(core.encoder, core.env.crc32);
   }
 
-  /** Adds a message to the batch. Returns true if the batch needs a flush, and false if the message was dropped. */
+  /**
+   * Adds a message to the batch. Returns true if the batch needs a flush, and false if the message was dropped because
+   * there is no connection or its buffer is full.
+   */
   send(message: WireMessage): boolean {
     const connection = this.#connection ?? this.#reconnect();
     if (connection === undefined || !this.#hasRoom(connection)) {

@@ -43,6 +43,7 @@ interface Seen {
   readonly takenBytes: number;
 }
 
+/** Limits the memory that the calls of one gRPC server use, and closes its connections that are stuck or dead. */
 export class CallLimits {
   readonly #env: Pick<Env, "timers" | "logger">;
   readonly #memory: CallMemory;

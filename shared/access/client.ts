@@ -26,7 +26,7 @@ export interface ClientAccess {
   readonly token?: string | undefined;
 }
 
-/** Arguments for creating a grpc-js Client. */
+/** The credentials and options with which a grpc-js Client is created. */
 export interface Channel {
   readonly credentials: ChannelCredentials;
   readonly options: ChannelOptions;

@@ -14,6 +14,7 @@ const RENEW_AHEAD_MS = 20_000;
 /** Number of intermediate CAs that are remembered for resumed sessions. */
 const INTERMEDIATES_MAX = 256;
 
+/** What a server knows about the credentials of one open TLS connection. */
 export interface Connection {
   /** The client's certificate. Undefined if the client has not presented one. */
   readonly certificate: PeerCertificate | undefined;

@@ -25,6 +25,7 @@ interface Registry {
   readonly shards: ReadonlyMap<ShardId, RegistryShard>;
 }
 
+/** An async iterator that yields the current state of a registry, and then its changes. */
 export class RegistryWatch extends WaitingIterator<WatchedChange> {
   readonly #registry: Registry;
   readonly #hostIds: Set<HostId>;

@@ -19,6 +19,7 @@ const WARN_DAYS = 7;
 /** Permission bits for users that are neither the owner nor in the group. */
 const OTHERS = 0o007;
 
+/** The certificate files of a process, which are reloaded when they change. */
 export type Certificates = WatchedFiles<keyof ClientCertificateFiles, TlsMaterial>;
 
 /**

@@ -56,6 +56,7 @@ export interface TlsMaterial {
  */
 export type CertificateUse = "host" | "client";
 
+/** What `loadTlsMaterial` needs to validate the contents of the certificate files. */
 export interface CheckOptions {
   readonly files: ClientCertificateFiles;
   readonly use: CertificateUse;
@@ -230,6 +231,7 @@ function checkOwn(
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
+/** Parses all certificates in a PEM file. Throws DL_ERR_INVALID_CONFIG, which names the option `name` and `path`. */
 export function certificatesOf(name: string, path: string, pem: Buffer): X509Certificate[] {
   const texts = pem.toString("latin1").match(PEM_CERTIFICATE) ?? [];
   if (texts.length === 0) throwInvalidFile(name, path, "holds no certificate", "PEM certificates");

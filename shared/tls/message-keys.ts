@@ -35,6 +35,7 @@ const TRUSTED_MAX = 16_384;
 /** DER tag of the version field, which certificates of version 1 do not have. */
 const VERSION_TAG = 0xa0;
 
+/** Signs messages with the private key of this process, and verifies the signatures of hosts and masters. */
 export class MessageKeys {
   readonly #certificates: Certificates;
   readonly #env: WatchEnv;

@@ -16,6 +16,10 @@ const REVIEW_MS = 5_000;
  */
 const GRACE_MS = 10_000;
 
+/**
+ * Monitors the certificates of connected peers, and disconnects a peer whose certificate expires or whose CA is
+ * removed.
+ */
 export class TlsPeers {
   /** Verified certificates, by open socket. */
   readonly #certificates = new Map<TLSSocket, DetailedPeerCertificate>();

@@ -23,6 +23,7 @@ export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & 
 export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
 export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileState | undefined };
 
+/** The content and permissions of a file at the time when it was read. */
 export interface FileState {
   readonly bytes: Buffer;
   /** Permission bits. */

@@ -19,6 +19,7 @@ import { leadObstacleText } from "../wait-text.js";
 import type { LeaderTransferObstacle } from "../waits.js";
 import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
 
+/** An operator's request for a leadership transfer that has passed the checks. `lines` describe what will happen. */
 export interface AcceptedLeaderTransfer {
   /** The id of the member on the host that the operator named. */
   readonly replicaId: ReplicaId;

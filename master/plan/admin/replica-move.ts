@@ -1,7 +1,8 @@
 /**
  * Validates and builds the move of one replica to a host that an operator names. The move uses the same operation as
  * balancing: each step is checked against the quorum, and a new leading master continues it. Afterwards, balancing
- * skips the shard for a while, and never moves it back to the old host.
+ * skips the shard for a while, and does not move it back to the old host to even out the numbers of replicas (see
+ * `recentMoves` for how long).
  *
  * Invariant: a move that breaks a placement rule is refused, because the planner would revert it.
  */
@@ -21,6 +22,7 @@ import { moveObstacleText } from "../wait-text.js";
 import type { MoveObstacle } from "../waits.js";
 import { requireChangeableShard } from "./changeable.js";
 
+/** An operator's request to move a shard's replica from one host to another. */
 export interface MoveRequest {
   readonly shardId: ShardId;
   readonly from: HostId;
@@ -29,6 +31,7 @@ export interface MoveRequest {
   readonly why: string;
 }
 
+/** A `MoveRequest` that has passed the checks. */
 export interface AcceptedMove {
   readonly replicaId: ReplicaId;
   /** The id of the open operation that is already carrying out this move; 0 if there is none. */
@@ -174,6 +177,7 @@ interface Move {
   readonly atMs: number;
 }
 
+/** Builds the shard 0 command that opens the operation which moves `oldMember` to `host`. It checks nothing. */
 export function buildMoveCommand(
   { shard, membership, nonVotings }: ShardFacts,
   { oldMember, host, why, atMs }: Move,

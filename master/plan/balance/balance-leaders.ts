@@ -33,6 +33,7 @@ const PAUSE = { active: { ms: 200, msPerShard: 0.01 }, idle: { ms: 1_000, msPerS
 /** The plan explains at most this many uneven groups of shards, and at most this many hosts that get no leaders. */
 const EXPLAINED_MAX = 4;
 
+/** The result of a round of leader balancing. `stuck` is a hot shard whose leadership no less busy host can take. */
 export interface LeaderBalance {
   readonly actions: readonly PlannedAction[];
   readonly stuck?: BlockedHotShard | undefined;

@@ -7,6 +7,7 @@ import type { MasterView } from "../../db/index.js";
 
 const LATELY_MS = 3_600_000;
 
+/** How many replica moves were completed, and how many of them soon followed another move of the same shard. */
 export interface RepeatedMoveCounts {
   /** Number of completed moves in the history of operations. */
   readonly moves: number;

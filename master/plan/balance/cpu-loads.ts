@@ -20,6 +20,7 @@ export function isCpuUneven({ view }: PlanContext, hostIds: readonly HostId[]): 
   return Math.max(...known) - Math.min(...known) >= CPU_GAP_PERCENT;
 }
 
+/** The estimated CPU use of shards and hosts during one round of leader balancing. */
 export class CpuLoads {
   readonly #ctx: PlanContext;
   readonly #receivers: ReadonlySet<HostId>;

@@ -39,6 +39,7 @@ interface Candidate {
   readonly oldMember: MemberFacts;
 }
 
+/** One round of evening out the numbers of replicas on the hosts. */
 export class ReplicaBalancingRun {
   readonly #ctx: PlanContext;
   readonly #hosts: readonly HostRecord[];

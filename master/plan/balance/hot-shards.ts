@@ -1,6 +1,7 @@
 /**
- * Relieves busy hosts of hot shards. A hot shard gets its leader on a less busy host. If it has no voter there,
- * balance-replicas.ts moves a follower to such a host first.
+ * Relieves busy hosts of hot shards, which are shards with a high estimated CPU use (cpu-loads.ts). The leadership of a
+ * hot shard moves to a less busy host. If the shard has no voter there, balance-replicas.ts moves a follower to such a
+ * host first.
  *
  * These rules make sure that the moves come to an end:
  * - Shards move only if the difference in CPU use has lasted for `calmMs`, and not again for `calmMs` after that.

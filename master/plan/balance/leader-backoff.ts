@@ -12,6 +12,7 @@ import type { LeaderBackoff, LeaderBalanceMemory, LeaderTransfer } from "../memo
 
 const BACKOFF_FACTOR = 4;
 
+/** True if the transfer was requested less than `retryMs` ago, and its target is not reported as the leader yet. */
 export function isLeaderTransferInFlight(ctx: PlanContext, { shardId, replicaId, atMs }: LeaderTransfer): boolean {
   return ctx.nowMs - atMs < ctx.view.config.retryMs && ctx.current.leaderOf(shardId)?.info.replicaId !== replicaId;
 }

@@ -22,6 +22,7 @@ import { LeaderTally, type ShardLeadership } from "./leader-tally.js";
 /** Half of the default election timeout. An election needs at least two writes to the log, one after the other. */
 const SLOW_LOG_MS = 250;
 
+/** One round of leader balancing, with its leader counts and the transfers that it has requested. */
 export class LeaderBalancingRun {
   readonly ctx: PlanContext;
   readonly total = new LeaderTally("all shards");
@@ -155,8 +156,9 @@ export class LeaderBalancingRun {
 }
 
 /**
- * True if most voters have a slow log during an overload. Their votes would become durable only after the election has
- * timed out, so a transfer could leave the shard without a leader until the overload ends.
+ * True if at least half of the voters have a slow log, and the host of one of those is overloaded. Their votes would
+ * become durable only after the election has timed out, so a transfer could leave the shard without a leader until the
+ * overload ends.
  */
 function hasOverloadedLogs(ctx: PlanContext, { voters }: ShardFacts): boolean {
   const slow = voters.filter(({ hostId }) => (ctx.current.of(hostId)?.load.diskWriteMs ?? 0) >= SLOW_LOG_MS);

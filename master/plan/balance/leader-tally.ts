@@ -5,6 +5,7 @@ import type { LeaderClaim } from "../../detect/index.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
 import { TOLERATED_SHARE } from "./balance-counts.js";
 
+/** A shard with its current leader, and the hosts to which leader balancing could move the leadership. */
 export interface ShardLeadership {
   readonly shard: ShardRecord;
   /** The leader at the beginning of the round. */
@@ -18,6 +19,7 @@ export interface ShardLeadership {
   isTransferred: boolean;
 }
 
+/** The number of leaders on each host, for all shards or for one balancing group. */
 export class LeaderTally {
   readonly name: string;
   /** The number of leaders on each host. It has an entry for every host that leads one of the shards, or could. */

@@ -25,6 +25,7 @@ import { isFaster } from "./slow-hosts.js";
 /** A step that wants the leadership to move first waits for at most this many times `retryMs`. */
 const TRANSFER_RETRIES = 4;
 
+/** Plans a leadership transfer if the leader's host is being taken out of use, or keeps failing. */
 export function planLeaderEvacuation(ctx: PlanContext, facts: ShardFacts): Housekeeping {
   const { leader } = facts;
   const why = leader === undefined ? undefined : ctx.evacuationReason(leader.hostId);
@@ -50,7 +51,7 @@ export function* moveLeadersOffSlowHosts(ctx: PlanContext): SteppedComputation<r
   return actions;
 }
 
-/** Asks the leader to transfer its leadership to the best voter on a host that `fits`. */
+/** Asks the leader to transfer its leadership to the best voter whose host is accepted by `fits`. */
 export function transferLeader(
   ctx: PlanContext,
   facts: ShardFacts,
@@ -72,6 +73,7 @@ export function transferLeader(
   return { actions: action === undefined ? [] : [action], doing: [text], waiting: [] };
 }
 
+/** True if a voter on another host could take over the leadership. Only hosts that `fits` accepts are considered. */
 export function hasNextLeader(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): boolean {
   return chooseNextLeader(ctx, facts, (to) => to !== facts.leader?.hostId && fits(to)) !== undefined;
 }

@@ -22,8 +22,8 @@ export function hostsInService(ctx: PlanContext): HostRecord[] {
 
 export interface ShardMoveHistory {
   /**
-   * The hosts that the shard was moved away from. Balancing does not move it back to them, so that an operator's move
-   * is not undone.
+   * The hosts that the shard was recently moved away from, according to the history of operations. Balancing does not
+   * move it back to them, so that an operator's move is not undone.
    */
   readonly from: ReadonlySet<HostId>;
   /** True if the shard's last move is too recent for another one. */

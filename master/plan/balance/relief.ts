@@ -28,6 +28,7 @@ const TARGETS_MAX = 64;
 /** Number of different obstacles that are kept for a host. */
 const OBSTACLES_MAX = 3;
 
+/** The replica moves that free space on nearly full hosts. */
 export interface FullHostReliefPlan {
   readonly actions: PlannedAction[];
   /** For each nearly full host that no replica is leaving, the reasons. */

@@ -6,6 +6,7 @@ import type { HostId } from "../../../shared/types/ids.js";
 import { findRetiringSplit, type MasterView, membersOfShard } from "../../db/index.js";
 import type { CurrentReports } from "../../detect/index.js";
 
+/** For each host, how many of its replicas and leaders belong to shards that a split has retired. */
 export interface RetiredCounts {
   readonly replicas: ReadonlyMap<HostId, number>;
   readonly leaders: ReadonlyMap<HostId, number>;

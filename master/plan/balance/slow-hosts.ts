@@ -91,7 +91,7 @@ function middleOf(values: readonly number[], least: number): number {
   return known[Math.floor((known.length - 1) / 2)] ?? 0;
 }
 
-/** True if the host is known to be faster than the slow one in all measurements. */
+/** True if the host is known to be faster than the slow host `than` in all measurements. */
 export function isFaster({ reports }: PlanView, hostId: HostId, than: HostId): boolean {
   const load = reports.of(hostId)?.load;
   const slow = reports.of(than)?.load;

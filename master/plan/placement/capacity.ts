@@ -22,6 +22,7 @@ import {
 /** A disk with less free space gets new replicas only as a last resort. */
 const LOW_BYTES = 256 * 1024 * 1024;
 
+/** The resource of which a host has too little for a new replica. */
 export interface ResourceShortage {
   readonly resource: Resource;
   /** The replica would fit without the transfers that are in flight, so the answer may change when they end. */
@@ -39,6 +40,7 @@ interface Account {
   assumedBytes: number;
 }
 
+/** The disk and heap use of all hosts, including what the current planning pass has reserved. */
 export class HostCapacity {
   readonly #reports: ReportView;
   readonly #accounts = new Map<HostId, readonly Account[]>();
@@ -107,7 +109,10 @@ export class HostCapacity {
     return this.#accountOf(hostId, resource)?.peakBytes ?? 0;
   }
 
-  /** Returns the free space that the host will have once its incoming transfers have finished; infinite if unknown. */
+  /**
+   * Returns the space that the host will have left below its limit once its incoming transfers have finished; infinite
+   * if unknown.
+   */
   freeBytes(hostId: HostId, resource: Resource): number {
     const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};
     return gauge === undefined ? Number.POSITIVE_INFINITY : gauge.limitBytes - gauge.usedBytes - restBytes;
@@ -157,6 +162,7 @@ export class HostCapacity {
   }
 }
 
+/** Returns the sentence which says that the host's disk or heap may be too small for the shard. */
 export function tooSmallText(name: ResourceName, hostId: HostId, shardId: ShardId): string {
   return `the ${name} of ${hostId} may be too small for shard ${shardId}`;
 }

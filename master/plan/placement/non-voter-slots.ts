@@ -12,6 +12,7 @@ import type { PlanContext } from "../context.js";
 import { isTooOld } from "../host-levels.js";
 import { filterText, type HostFilter, matchesHostFilters } from "./placement-rules.js";
 
+/** One non-voting member that the shard should have, with the conditions for its host. */
 export interface NonVoterSlot {
   /** The name under which the slot appears in messages, such as `group read`. */
   readonly name: string;
@@ -20,6 +21,7 @@ export interface NonVoterSlot {
   readonly hostId: HostId | undefined;
 }
 
+/** The result of comparing a shard's non-voting members with those that it should have. */
 export interface NonVoterSlots {
   readonly wanted: number;
   readonly missing: readonly NonVoterSlot[];

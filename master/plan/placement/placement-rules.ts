@@ -19,17 +19,20 @@
 import { pluralize } from "../../../shared/text/count.js";
 import type { HostRecord, ShardSpec } from "../../db/index.js";
 
+/** A condition on one label of a host, such as `disk=ssd` or `gpu`. */
 export interface HostFilter {
   readonly key: string;
   /** Undefined: the label must exist, with any value. */
   readonly value: string | undefined;
 }
 
+/** A `vary` rule, which spreads voters over the values of the label `key`. If `strict`, no two may share a value. */
 export interface VaryRule {
   readonly key: string;
   readonly strict: boolean;
 }
 
+/** A `replica:` rule, which asks for `count` non-voting members on hosts that match the filters. */
 export interface GroupRule {
   readonly name: string;
   readonly count: number;
@@ -169,6 +172,9 @@ export function matchesHostFilters(host: HostRecord, filters: readonly HostFilte
   });
 }
 
+/**
+ * Returns the value of the host's label. Without a label `region`, that key returns the host's region, if it has one.
+ */
 export function labelOf(host: HostRecord, key: string): string | undefined {
   if (Object.hasOwn(host.labels, key)) return host.labels[key];
   return key === "region" && host.region !== "" ? host.region : undefined;

@@ -28,7 +28,9 @@ export interface PlacementRequest {
   readonly role: Role;
   /** Hosts that already run a replica of the shard, or store a replica's data. */
   readonly taken: ReadonlySet<HostId>;
-  /** The hosts of the members that stay in the shard. The new replica should share no machine or zone with them. */
+  /**
+   * The hosts of the members that stay in the shard. The new replica should share no machine, zone or region with them.
+   */
   readonly staying: readonly HostId[];
   /** A host that is chosen only if there is no other; "" for none. */
   readonly avoid: HostId;
@@ -55,7 +57,7 @@ export interface PlacementFailure {
   readonly temporary: boolean;
   /** The hosts that could take the replica, but are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
-  /** The resources that rejected hosts did not have enough of. */
+  /** The resources for lack of which an otherwise suitable host was rejected. */
   readonly lacks?: readonly ResourceName[];
 }
 
@@ -298,6 +300,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -2).every((cost) => cost === 0) };
 }
 
+/** Compares two lists of numbers lexicographically, for sorting in ascending order. */
 export function compareRanks(a: readonly number[], b: readonly number[]): number {
   for (let i = 0; i < a.length; i++) {
     const difference = (a[i] ?? 0) - (b[i] ?? 0);

@@ -3,8 +3,8 @@
  * thresholds (`CapacityThreshold`) are, and how much a replica needs. capacity.ts does the arithmetic for all
  * resources.
  *
- * Invariant: `balance` < `relief` < `repair`. So balancing never fills a host so far that replicas must be moved off
- * it, and a replica that was moved off a nearly full host does not move back.
+ * Invariant: `balance` < `relief` < `repair`. So an optional move never fills a host so far that replicas must be moved
+ * off it, and a replica that was moved off a nearly full host does not move back.
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
@@ -21,6 +21,7 @@ import { storageOf } from "../../../shared/types/storage.js";
 export type CapacityThreshold = "balance" | "relief" | "repair" | "order";
 export type ResourceName = "disk" | "heap";
 
+/** How much of one resource a host uses, according to its report. */
 export interface HostResourceUsage {
   /** Includes what other programs, or the application, use. */
   readonly usedBytes: number;
@@ -41,6 +42,7 @@ export interface ReplicaResourceNeed {
   readonly peakBytes: number;
 }
 
+/** A resource of hosts that replicas use up: a disk, or the heap. */
 export interface Resource {
   readonly name: ResourceName;
   /** Undefined if the host does not report the resource. */
@@ -54,6 +56,7 @@ export interface Resource {
   needOf(leader: ClusterInfo, fromVersion: string, toVersion: string): ReplicaResourceNeed | undefined;
 }
 
+/** The need that is assumed for a replica whose size is not known. */
 export const UNKNOWN_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, order: Number.POSITIVE_INFINITY };
@@ -135,7 +138,7 @@ export function refusesWritesOnFullHeap({ app, split }: ClusterInfo): boolean {
   return app === "kv" || (split !== undefined && storageOf(app) === "memory");
 }
 
-/** A warning for operators; empty = none. */
+/** Returns a warning for operators if the host's resource is full or nearly full, and otherwise an empty string. */
 export function capacityWarning(name: ResourceName, load: HostLoad | undefined): string {
   const warnings = RESOURCES.map((resource) => load && resource.name === name && resource.gaugeOf(load)?.warning);
   return warnings.find(Boolean) || "";

@@ -1,7 +1,8 @@
 /**
  * Tracks the shards whose voters are not spread as well as they could be: more of them share a machine, a zone, or a
- * value of a `vary` rule's label than the available hosts make necessary. That depends only on the state of shard 0. So
- * a shard is checked only when its record or the host records change, and an unchanged shard costs nothing.
+ * value of a `vary` rule's label than the hosts in use (admitted, and neither draining nor removed) make necessary.
+ * That depends only on the state of shard 0. So a shard is checked only when its record or the host records change, and
+ * an unchanged shard costs nothing.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -10,7 +11,7 @@ import { labelOf, matchesHostFilters, parseRules } from "./placement-rules.js";
 
 /**
  * A label over which voters should be spread. `least` is the number of voters that must share a value of the label even
- * in the best placement on the available hosts.
+ * in the best placement on the hosts in use.
  */
 interface Demand {
   readonly key: string;

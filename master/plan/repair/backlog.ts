@@ -6,8 +6,8 @@ import type { PlanView } from "../types.js";
 import type { Wait } from "../waits.js";
 
 /**
- * The estimate uses the mean duration of this many recent transfers. Older transfers may have had other sizes or
- * limits.
+ * The estimate uses the mean duration of at most this many recently finished transfers. Older transfers may have had
+ * other sizes or limits.
  */
 const SAMPLES_MAX = 20;
 const SAMPLE_AGE_MS_MAX = 3_600_000;

@@ -22,6 +22,7 @@ const UNANSWERED_ATTEMPT = 3;
  */
 const LAST_CHOICE_EVERY = 4;
 
+/** Returns the leadership transfer to request on the API port, if the shard needs one and a voter can take over. */
 export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): ApiLeaderTransfer | undefined {
   const hostId = facts.leader === undefined ? silentLeader(ctx, facts) : ignoringLeader(ctx, facts);
   if (hostId === undefined || !ctx.mayPlan || ctx.holdOf(facts.shard) !== undefined) return undefined;

@@ -78,10 +78,12 @@ export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaLoca
   return isSilent ? "the new host is silent" : undefined;
 }
 
+/** Builds the action that proposes `command` to shard 0. `shardId` is the shard that the command concerns. */
 export function buildCommitAction(shardId: ShardId, command: Command, reason: string): PlannedAction {
   return { kind: "commit", shardId, command, reason };
 }
 
+/** Builds the action that records in shard 0 that the operation continues at the step `to.step`. */
 export function buildAdvanceAction(
   ctx: PlanContext,
   operation: Operation,
@@ -101,6 +103,7 @@ export function buildAdvanceAction(
   return buildCommitAction(operation.shardId, command, to.note);
 }
 
+/** Builds the action that records in shard 0 that the operation has ended. */
 export function buildFinishAction(
   ctx: PlanContext,
   operation: Operation,

@@ -4,9 +4,10 @@ import type { PlacementFailure } from "../placement/placement.js";
 import type { PlannedAction } from "../types.js";
 import { NO_WAITS, type Wait } from "../waits.js";
 
+/** What one planning pass does for a shard's operation, or what the operation waits for. */
 export interface OperationOutcome {
   readonly actions: readonly PlannedAction[];
-  /** The current activity; empty = none. */
+  /** Describes what the planner is doing for the shard; empty if nothing. */
   readonly doing: string;
   /** Why steps are not taken. */
   readonly waiting: readonly Wait[];
@@ -14,6 +15,7 @@ export interface OperationOutcome {
 
 export const IDLE_OUTCOME: OperationOutcome = { actions: [], doing: "", waiting: NO_WAITS };
 
+/** Returns an outcome with one action. If `action` is undefined, the outcome waits for the host's request limit. */
 export function outcomeWithAction(action: PlannedAction | undefined, doing: string): OperationOutcome {
   if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };
   return { actions: [action], doing, waiting: NO_WAITS };
@@ -43,6 +45,7 @@ export interface UnplacedOperation extends PlacementFailure {
   readonly instead?: PlannedAction | undefined;
 }
 
+/** An operation whose hosts and steps are chosen, so that it can be opened. */
 export interface BuiltOperation {
   readonly kind: OperationKind;
   readonly steps: readonly OperationStep[];

@@ -374,7 +374,8 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Oper
   const fits = (hostId: HostId): boolean => why !== "slow" || !ctx.slow.hosts.has(hostId);
   if (!hasNextLeader(ctx, facts, fits)) return undefined;
   if (!mayAwaitTransfer(ctx, facts, "beforeCopy")) return undefined;
-  // If the host is taken out of use, only wait: `leaderMoves` already transfers all of that host's leaderships.
+  // If the host is taken out of use, only wait: `planLeaderEvacuation` already transfers all of that host's
+  // leaderships.
   const actions = why === "slow" ? transferLeader(ctx, facts, `host ${from} is slow`, fits).actions : [];
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }

@@ -28,6 +28,7 @@ const GROWTH = 4;
 /** The assumed speed of other hosts until a transfer has measured it. It is also the assumed speed of a slow disk. */
 const ASSUMED_BYTES_PER_SECOND = 1_000_000;
 
+/** A member whose catch-up progress is tracked, together with its shard and its leader. */
 export interface Follower {
   readonly shard: ShardRecord;
   readonly leader: LeaderClaim;

@@ -41,6 +41,7 @@ export function buildRepairQueue(ctx: PlanContext, checks: ShardChecks): QueuedS
   return queue.sort((a, b) => a.margin - b.margin || a.sinceMs - b.sinceMs || a.shardId - b.shardId);
 }
 
+/** Returns the current limit on concurrent repairs in the deployment. The failure detector may have lowered it. */
 export function repairsMaxOf({ db, detector }: PlanView): number {
   return Math.max(1, Math.floor(db.limits.repairsMax * detector.repairFraction));
 }

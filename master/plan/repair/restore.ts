@@ -26,6 +26,7 @@ import { assessShardLoss } from "./survivors.js";
 /** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
 export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
 
+/** A restore from an export that has passed the checks: the chosen host, and the commands that start the restore. */
 export interface RestoreSpec {
   readonly hostId: HostId;
   /** The commands to propose. They cancel the shard's open operation, if there is one, and open the restore. */
@@ -35,6 +36,7 @@ export interface RestoreSpec {
   readonly warnings: readonly string[];
 }
 
+/** An operator's request to restore a shard from an export. */
 export interface RestoreInput {
   readonly shardId: ShardId;
   /** Directory of the export, as hosts see it. Must match `EXPORT_DIRECTORY_PATTERN`. */

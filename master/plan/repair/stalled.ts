@@ -54,6 +54,7 @@ export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberF
   return { kind: "newcomerNotApplied", replicaId: newMember.replicaId, index: trouble.lastIndex };
 }
 
+/** The result of `restartInPlace`: the request to the member's host, if one is sent now, and the wait to show. */
 export interface Restart {
   readonly action: PlannedAction | undefined;
   /** The wait to show. It says what is done instead of a replacement, or what an operator can do. */

@@ -45,6 +45,9 @@ export interface LostMember {
   readonly runs: boolean;
 }
 
+/**
+ * The state of a shard that has lost its quorum: which members survive, which are lost, and whether writes may be lost.
+ */
 export interface ShardLoss {
   readonly shardId: ShardId;
   readonly name: string;

@@ -10,7 +10,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../../db/index.js";
 import type { PlanView } from "../types.js";
 
-/** From this size on, copying a shard takes longer than the membership changes of its repair. */
+/** From this size on, a shard counts as large: copying it takes longer than the membership changes of its repair. */
 export const LARGE_BYTES = 4 * 1024 * 1024;
 /** This many of the smallest shards count as one operation. It is a power of two, so sums of weights are exact. */
 export const SMALL_SHARDS_PER_SLOT = 32;

@@ -42,6 +42,7 @@ export const AUTO_SPLIT_BYTES = 50_000_000;
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
 
+/** The next split that `--shards auto` wants for a keyspace, or why that split has to wait. */
 export type AutoSplit =
   /** `toward` is the number of shards that the keyspace is growing to. Without it the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
@@ -64,7 +65,7 @@ interface Wish {
   readonly obstacle: SplitObstacle | undefined;
 }
 
-/** The number of shards with which a keyspace begins: one for each host that can lead one. */
+/** The number of shards with which a keyspace begins: one for each host that can lead a shard. */
 export function firstShardCount(view: PlanView, spec: ShardSpec): number {
   const hosts = hostsFor(new PlanContext(view, view.detector.effectiveMs, 0), spec);
   return Math.min(SHARDS_MAX, Math.max(1, hosts.length));

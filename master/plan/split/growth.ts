@@ -35,6 +35,7 @@ interface Share {
   pieces: number;
 }
 
+/** The commands that begin splits in this pass, and the reasons why other wanted splits wait. */
 export interface GrowthPlan {
   readonly actions: readonly PlannedAction[];
   readonly waits: readonly GrowthWait[];
@@ -71,6 +72,7 @@ export function planRequestedSplit(view: PlanView, wish: SplitCandidate): Reques
   return planSplitOrThrow(contextOf(view), wish);
 }
 
+/** The predicted effect of growing a keyspace to more shards. */
 export interface GrowthForecast {
   readonly obstacle: SplitRefusal | undefined;
   readonly lines: readonly string[];

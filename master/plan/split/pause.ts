@@ -3,7 +3,7 @@ import { bytesText } from "../../../shared/text/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 
-/** A split that is expected to pause its shard for longer needs the consent of an operator. */
+/** A split that is expected to pause its shard for longer than this needs the consent of an operator. */
 export const PAUSE_MS_MAX = 5_000;
 
 /**
@@ -29,6 +29,7 @@ export function splitWeightOf(load: ShardLoad | undefined, storage: ObjectStorag
   return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
 }
 
+/** Estimates for how long a split pauses the shard on hosts that are not busy. */
 export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
   return FIXED_MS + Math.ceil((splitWeightOf(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);

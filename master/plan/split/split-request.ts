@@ -30,6 +30,7 @@ import { expectedPauseMs, PAUSE_MS_MAX, pauseText, splitWeightText } from "./pau
 const PAUSE_SLACK_MS = 10_000;
 const PAUSES_MAX = 4;
 
+/** A shard that an operator or the planner wants to split. It is not yet checked whether the split may begin. */
 export interface SplitCandidate {
   readonly keyspace: KeyspaceRecord;
   readonly shardId: ShardId;
@@ -53,6 +54,7 @@ export interface PlannedSplit {
   readonly cautions: readonly SplitObstacle[];
 }
 
+/** A split that an operator has requested, and that has passed the checks. */
 export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
   /** The texts of `PlannedSplit.cautions`. They are part of `lines`, too. */
   readonly warnings: readonly string[];
@@ -129,6 +131,7 @@ export function planSplitOrThrow(ctx: PlanContext, wish: SplitCandidate): Reques
   return { command, expectedPauseMs, lines: [...lines, ...warnings], warnings, against };
 }
 
+/** Converts an obstacle into the error with which an admin request for a split is refused. */
 export function refusalOf(obstacle: SplitObstacle): SplitRefusal {
   return { code: codeOf(obstacle), text: splitObstacleText(obstacle) };
 }

@@ -281,8 +281,8 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
 
 /**
  * Handles a shard whose reported split phase differs from what shard 0 says. There are three cases: a child that was
- * just published, a shard that lost a split command when it was recovered from a lost quorum, and a shard whose split
- * the masters lost when they were restored from a backup.
+ * just published, a shard that lost a freeze, thaw or retire command when it was recovered from a lost quorum, and a
+ * shard whose split the masters lost when they were restored from a backup.
  */
 function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationOutcome {
   const { db } = ctx.view;
