@@ -21,18 +21,21 @@ export interface DashboardOptions {
   readonly masters?: () => readonly MasterPage[];
 }
 
+/** Identifies a master, and says where its dashboard is served. */
 export interface MasterPage {
   readonly raftAddress: string;
   /** `http://host:port` */
   readonly origin: string;
 }
 
+/** An HTTP response of the dashboard: a static file, or the JSON answer to a query. */
 export interface Page {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array;
 }
 
+/** The parts of an HTTP request that the dashboard reads. */
 export interface PageRequest {
   readonly url?: string | undefined;
   readonly headers: IncomingHttpHeaders;

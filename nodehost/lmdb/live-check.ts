@@ -12,6 +12,7 @@ import { errorText, OpError } from "../../shared/errors.js";
 import { CheckProcess, type IdleCheckProcesses } from "./check-process.js";
 import { type LmdbCheckResult, runChildWithoutPreloadsFirst } from "./walk.js";
 
+/** The options of `checkLiveLmdb`, which checks an LMDB environment while it is in use. */
 export interface LiveCheck {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;

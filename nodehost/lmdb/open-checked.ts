@@ -26,6 +26,7 @@ import { verifyLmdbInChildProcess } from "./walk.js";
  */
 const OPENED = channel("drumline:disk-store-opened");
 
+/** An LMDB environment that `openCheckedLmdb` has opened, with the functions that read, check and close it. */
 export interface CheckedLmdb {
   readonly db: RootDatabase<Buffer, Buffer>;
   readonly directory: string;
@@ -36,8 +37,8 @@ export interface CheckedLmdb {
   /** Size of the file when it was opened. */
   readonly bytes: number;
   /**
-   * True if the file needs a check before it is used. The caller should then compare the content with its stored
-   * checksums.
+   * True if the file was not closed cleanly, and is checked before its use instead of in the background. A child
+   * process has then already read its pages, and the caller should compare the content with its stored checksums.
    */
   readonly isUnclean: boolean;
   /** The path to pass to `withReadAhead`. This and the other optional members are absent on a simulated disk. */

@@ -29,6 +29,7 @@ const MEMORY_SHARE = 1 / 2;
 const RELOAD_BYTES_PER_FAULT = 64 * 1024;
 const CHUNK_BYTES = 1024 * 1024;
 
+/** The measurements from which `PageCache` estimates whether the files are in the kernel's page cache. */
 export interface MemoryProbe {
   now(): number;
   /** The number of major page faults (those that read from a disk) of all threads. */
@@ -42,6 +43,7 @@ const PROCESS: MemoryProbe = {
   availableBytes: availableMemoryBytes,
 };
 
+/** Estimates whether a host's LMDB files are in the kernel's page cache, and loads them into it. It stores no data. */
 export class PageCache {
   readonly #probe: MemoryProbe;
   /** The last known size of each open file. */

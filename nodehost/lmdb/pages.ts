@@ -6,29 +6,36 @@
  *         or the u64 number of its first page
  */
 
+/** Byte offsets in a page's header, the size of that header, and the flag bits of branch and leaf pages. */
 export const PAGE = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
 const NODE = { flags: 4, keySize: 6, header: 8, hasOwnPages: 1 };
 /** Offsets in the two meta pages at the start of the file. The page with the higher transaction id is the valid one. */
 export const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePages: 120, root: 136, transaction: 152 };
+/** The number at `META.magic` that identifies an LMDB file. */
 export const MAGIC = 0xbeefc0de;
 const PAGE_NUMBER_BYTES = 6;
+/** The greatest depth of a B-tree that is followed. */
 export const DEPTH_MAX = 32;
 
+/** A value that is stored in overflow pages. `first` is the number of its first page. */
 export interface LargeValue {
   readonly first: number;
   readonly bytes: number;
 }
 
+/** A summary of a leaf page: its number of records, and its large values. */
 export interface Leaf {
   readonly records: number;
   /** The values that are stored in overflow pages. */
   readonly values: readonly LargeValue[];
 }
 
+/** Returns the valid one of the file's two meta pages, which is the page with the higher transaction id. */
 export function newerMeta(first: Buffer, second: Buffer): Buffer {
   return readUint48At(first, META.transaction) > readUint48At(second, META.transaction) ? first : second;
 }
 
+/** Returns the page numbers of a branch page's children. */
 export function childrenOf(page: Buffer): number[] {
   return nodesOf(page, PAGE.isBranch).map((node) => readUint48At(page, node));
 }

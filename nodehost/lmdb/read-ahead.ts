@@ -75,9 +75,9 @@ class ReadAhead {
  * Before each further step, it must await `pass` with the number of records that it has read. `file` is undefined on a
  * simulated disk.
  *
- * Each read-ahead costs an iteration of the event loop, which on a busy host takes longer than scanning cached pages.
- * So nothing is read ahead until `isNeeded` first returns true. The scan then waits while the read-ahead catches up
- * from the first record.
+ * Each file read of the read-ahead waits for an iteration of the event loop, which on a busy host takes longer than
+ * scanning cached pages. So nothing is read ahead until `isNeeded` first returns true. The scan then waits while the
+ * read-ahead catches up from the first record.
  */
 export async function withReadAhead(
   file: string | undefined,

@@ -31,8 +31,8 @@ const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "S
 
 export interface LmdbCheckResult {
   /**
-   * `notBegun`: the child exited before it opened the environment. `unfinished`: something other than damage stopped
-   * it.
+   * `notBegun`: the child did not start, or did not get as far as opening the environment. `unfinished`: something
+   * other than damage stopped the check.
    */
   readonly verdict: "sound" | "damaged" | "notBegun" | "unfinished";
   /** The cause of the child's exit, for error messages. */
@@ -83,13 +83,17 @@ function walk(args: readonly string[], timeoutMs: number): Promise<LmdbCheckResu
   return runChildWithoutPreloadsFirst((env) => run(args, env, timeoutMs));
 }
 
-/** Copies the environment to a temporary directory, and returns that. Returns undefined if there is no space. */
+/**
+ * Copies the environment to a temporary directory, and returns that directory. Returns undefined if there is no space,
+ * or if copying fails.
+ */
 async function copied(directory: string, size: number): Promise<string | undefined> {
   // Remove the copies that an earlier, killed check has left.
   for (const name of await readdir(directory)) {
     if (name.startsWith(COPY)) await rm(join(directory, name), { recursive: true, force: true }).catch(() => undefined);
   }
-  // Fall back to the LMDB's own directory: in a container, the temporary directory may be read-only.
+  // Fall back to the LMDB's own directory: a container may have a read-only root file system, and no volume for
+  // temporary files.
   return (await copiedTo(tmpdir(), directory, size)) ?? (await copiedTo(directory, directory, size));
 }
 
@@ -124,6 +128,7 @@ interface Ending {
   readonly code?: unknown;
 }
 
+/** Decides the result of a check from the progress lines that the child has printed, and from how it exited. */
 export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCheckResult["verdict"] {
   if (stdout.includes(CheckProgressLine.Sound)) return "sound";
   if (stdout.includes(CheckProgressLine.Damaged)) return "damaged";
@@ -134,6 +139,7 @@ export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCh
   return hasCrashed && !stdout.includes(CheckProgressLine.Hindered) ? "damaged" : "unfinished";
 }
 
+/** Returns the first line of a child's output that mentions an error, or else its first line. */
 export function firstError(text: string): string {
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "no output";

@@ -13,6 +13,7 @@ import {
 } from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
 
+/** What `DiskCheck` needs from `checkStateMachine`. */
 export interface DiskCheckParts {
   readonly disk: KitDisk;
   readonly commands: readonly Uint8Array[];
@@ -26,6 +27,7 @@ export interface DiskCheckParts {
 
 type CheckName = Parameters<DiskCheckParts["report"]>[0];
 
+/** Checks that an on-disk state machine has the right state after restarts and crashes. */
 export class DiskCheck {
   readonly #parts: DiskCheckParts;
   /** Expected results of each command, and expected state hashes after 0, 1, 2, … commands. */

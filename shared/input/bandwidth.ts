@@ -6,6 +6,7 @@
  */
 export const BANDWIDTH_MIN = 1e6;
 export const BANDWIDTH_MAX = 1e12;
+/** Describes the accepted values, for error messages. */
 export const BANDWIDTH_FORM = "bytes per second from 1MB to 1000GB, such as 20MB or 1.5GiB";
 
 /**

@@ -19,6 +19,7 @@ export function parseHostPort(text: string): HostPort | undefined {
   return { host: host.startsWith("[") ? host.slice(1, -1) : host, port };
 }
 
+/** The fields of a host from which `machineOf` derives the name of its machine. */
 export interface HostLocation {
   readonly raftAddress?: string | null | undefined;
   readonly labels?: Readonly<Record<string, string>> | null | undefined;

@@ -1,6 +1,8 @@
 /** Origins of web pages and names of hosts, as browsers send them. Functions return undefined for invalid text. */
 
+/** Describes what `parseOrigin` accepts, for error messages. */
 export const ORIGIN_FORM = "an origin without path or wildcard, such as https://shop.example";
+/** Describes what `parseHostName` accepts, for error messages. */
 export const HOST_NAME_FORM = "a host name without scheme or wildcard, such as objects.shop.example";
 
 /**

@@ -23,8 +23,8 @@ const QUEUE_MS = 5;
 const HOST_MS = 20;
 /**
  * The time budget for calls is at least this many times the time that the host spent on everything else in the last
- * event loop iteration. Each iteration has a fixed cost for the log write and the messages, so short iterations would
- * lower the throughput of a host on which many shards are busy.
+ * event loop iteration, up to the limit that `SILENCE_SHARE` sets. Each iteration has a fixed cost for the log write
+ * and the messages, so short iterations would lower the throughput of a host on which many shards are busy.
  */
 const HOST_GROWTH = 8;
 /**

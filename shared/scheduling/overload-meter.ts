@@ -7,8 +7,8 @@ import type { ShardId, TimeMs } from "../types/ids.js";
 
 const SECONDS = 10;
 /**
- * A host is overloaded if this many of the last `SECONDS` seconds were overloaded, which excludes a short burst or one slow
- * call.
+ * A host is overloaded if this many of the last `SECONDS` seconds were overloaded. A short burst or one slow call
+ * therefore does not count as overload.
  */
 const OVERLOADED_SECONDS = 3;
 /** A second counts as overloaded if calls were rejected in it, or if application code ran for at least this long in it. */

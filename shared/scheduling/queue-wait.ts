@@ -1,12 +1,14 @@
 /**
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
- * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So an estimate
- * alone never rejects a call: calls must actually have waited for most of that call's timeout, in several consecutive
- * samples. A burst that can be served in time, one slow call or an election therefore causes no rejection. After a
- * rejection the queue is *shedding* load: it trusts its estimate, rejects early, and keeps a margin. Without the
- * margin, every accepted call would finish just around its deadline, and many would be applied although their callers
- * had given up.
+ * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So the estimate
+ * errs towards accepting: it uses the highest recent throughput. And an estimate alone never rejects a call: calls must
+ * actually have waited for most of that call's timeout, in several consecutive samples. A burst that can be served in
+ * time, one slow call or an election therefore causes no rejection.
+ *
+ * After a rejection the queue is *shedding* load: it trusts the average throughput, rejects early, and keeps a margin.
+ * Without the margin, every accepted call would finish just around its deadline, and many would be applied although
+ * their callers had given up.
  */
 import { OpError } from "../errors.js";
 import type { ShardId, TimeMs } from "../types/ids.js";

@@ -17,6 +17,7 @@ import { QueueLoadShedder } from "./queue-wait.js";
 /** Interval at which the jobs behind the first one are checked for their deadline and signal. */
 const SWEEP_MS = 50;
 
+/** The deadline and the abort signal of a job in a `ShardQueue`. */
 export interface JobLimit {
   readonly deadlineMs: TimeMs;
   /**
@@ -29,6 +30,7 @@ export interface JobLimit {
   readonly isPatient?: boolean;
 }
 
+/** One call, or a batch of calls, that runs application code in a `ShardQueue`. */
 export interface Job {
   /** The job's deadline and abort signal. Undefined if the job must never be rejected. */
   readonly limit: JobLimit | undefined;

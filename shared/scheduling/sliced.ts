@@ -17,11 +17,12 @@ export type SteppedComputation<T> = Generator<void, T, undefined>;
 export type NextStep = () => Promise<void> | undefined;
 
 /**
- * The key of a method that hashes the state in small steps. Drumline's built-in state machines offer it instead of
- * `getHash`, which reads the whole state in one step.
+ * The key of a method that hashes the state in small steps. If a state machine has this method, as the state machine of
+ * objects does, the host calls it instead of `getHash`, which would read the whole state in one step.
  */
 export const HASH_IN_STEPS = Symbol.for("drumline.hashInSteps");
 
+/** A state machine that can hash its state in small steps. */
 export interface HashedInSteps {
   [HASH_IN_STEPS](nextStep: NextStep): Promise<string>;
 }

@@ -26,6 +26,7 @@ export function isSlow(runMs: number, totalMs: number): boolean {
   return runMs >= SLOW_RUN_MS || totalMs >= SLOW_TOTAL_MS;
 }
 
+/** Logs slow calls, with a rate limit. */
 export class SlowCalls {
   readonly #logger: Logger;
   readonly #budget = new LogRateLimiter(PERIOD_MS);

@@ -79,7 +79,7 @@ export class SimHandle implements FileHandle {
   }
 }
 
-/** An error with the form of Node's system errors. */
+/** Creates an error with the form of Node's system errors, such as ENOENT for `path`. */
 export function failure(code: string, path: string): Error {
   return Object.assign(new Error(`${code}: ${path}`), { code });
 }

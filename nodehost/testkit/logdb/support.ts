@@ -10,7 +10,7 @@ import { emptyMembership } from "../../../shared/types/membership.js";
 import type { BootstrapRecord, LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import { seededRandom } from "../seeded-random.js";
 
-/** Random numbers in [0, 1) that depend only on the seed. */
+/** Returns a function that generates random numbers in [0, 1), which depend only on the seed. */
 export function generator(seed: number): () => number {
   return seededRandom(seed).next;
 }
@@ -20,6 +20,7 @@ export function settle(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
+/** A sample bootstrap record, for a shard with one voter. */
 export const BOOTSTRAP: BootstrapRecord = {
   join: false,
   kind: "memory",
@@ -70,6 +71,7 @@ interface ModelReplica {
   readonly entries: Map<Index, { readonly term: Term; readonly text: string }>;
 }
 
+/** A simple model of what a LogDb must contain after a series of updates, for comparison with the real content. */
 export class LogModel {
   readonly replicas = new Map<string, ModelReplica>();
   readonly removed = new Set<string>();

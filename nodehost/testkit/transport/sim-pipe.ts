@@ -13,23 +13,27 @@ import { type Delays, SimOrderedChannel } from "./sim-line.js";
 /** Bytes on their way before `write` returns false, like the buffers of a socket. */
 const WINDOW_BYTES = 256 * 1024;
 
+/** The part of the simulated network that a `PipeEnd` needs. */
 export interface PipeNetwork extends Delays {
   reaches(from: string, to: string): boolean;
   transmitMs(from: string, to: string, bytes: number): number;
 }
 
+/** Receives the events of one end of a simulated snapshot connection. */
 export interface PipeOwner {
   frame(kind: number, frame: Uint8Array): void;
   drained(): void;
   closed(error: OpError): void;
 }
 
+/** The host at one end of a simulated snapshot connection. */
 export interface PipeSide {
   readonly core: TransportCore;
   readonly address: string;
   readonly owner: PipeOwner;
 }
 
+/** One end of a simulated connection for a snapshot stream. */
 export class PipeEnd implements StreamLink, FrameSink {
   readonly #network: PipeNetwork;
   readonly #side: PipeSide;

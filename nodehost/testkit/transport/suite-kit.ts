@@ -113,10 +113,12 @@ export function numberedMessage(round: number): WireMessage {
   return { type: MessageType.HeartbeatResp, shardId: 5, from: 1, to: 2, term: 3, lineage: 0, round };
 }
 
+/** Returns the number that `numberedMessage` has put into a message, or -1 for another type of message. */
 export function numberOf(message: WireMessage): number {
   return message.type === MessageType.HeartbeatResp ? message.round : -1;
 }
 
+/** A message that a `Recorder` has received, with its sender. */
 export interface Received {
   readonly from: Hello;
   readonly message: WireMessage;

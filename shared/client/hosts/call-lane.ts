@@ -36,13 +36,15 @@ const OVERLOAD_WAIT_SHARE = 0.1;
  */
 const HOT_CALLS = 16;
 
+/** A call as `CallQueue` sees it, from when it is queued until it is answered. */
 export interface QueuedCall {
+  /** When the call was added to the queue. */
   readonly askedMs: number;
   /** The time from `askedMs` to the deadline of the whole call. */
   readonly timeoutMs: number;
   /**
-   * True if the call is safe to repeat. The limit on queued calls (`WAITING_MAX` in call-queue.ts) does not apply to
-   * it, only its timeout does: if the call were rejected, it would just wait for a retry instead.
+   * True if the call is safe to repeat. The limit on queued calls (`QUEUED_CALLS_MAX` in call-queue.ts) does not apply
+   * to it, only its timeout does: if the call were rejected, it would just wait for a retry instead.
    */
   readonly isRepeatable?: boolean;
   /**

@@ -91,7 +91,9 @@ export class SilenceError extends OpError {
     this.#isResponsive = isResponsive;
   }
 
-  /** The host's error, if the host has answered after the timeout that the call had no effect. */
+  /**
+   * The error from the host's late answer, if that answer came after the timeout and says that the call had no effect.
+   */
   get lateRejection(): OpError | undefined {
     return this.#call.lateRejection;
   }

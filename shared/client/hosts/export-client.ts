@@ -5,7 +5,7 @@ import { NODE_HOST_SERVICE } from "../../wire/index.js";
 import { Connection } from "./connection.js";
 import { createCallLimit, HostLink } from "./host-link.js";
 
-/** See proto/backups.proto for the requests. */
+/** Downloads exports of shards from one host, and uploads them to it. See proto/backups.proto for the requests. */
 export class ExportClient {
   readonly #link: HostLink;
 

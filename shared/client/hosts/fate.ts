@@ -25,6 +25,7 @@ export type AttemptDecision = "wait" | "hold" | "move" | "fail";
 /** The timestamp of an event that has not happened. It is earlier than every real time. */
 export const NEVER = Number.NEGATIVE_INFINITY;
 
+/** The progress and time limits of one attempt of a call, from which `decideAttemptAction` decides. */
 export interface AttemptState {
   readonly isSent: boolean;
   /** When the attempt was sent, or when it began to wait if it is not sent yet. */
@@ -37,6 +38,7 @@ export interface AttemptState {
   readonly holdUntilMs: number;
 }
 
+/** What the client has observed about the responsiveness of an attempt's host, and about pauses of its own process. */
 export interface HostState {
   /** The host does not answer pings, and the caller can use other hosts. */
   readonly isSilent: boolean;
@@ -77,7 +79,10 @@ export function decideAttemptAction(
   return nowMs < Math.min(answerDueMs, attempt.holdUntilMs) ? "hold" : "move";
 }
 
-/** A call that runs application code on the host that receives it, and so may block that host's event loop. */
+/**
+ * A call that runs application code only on the host that receives it, and so may block that host's event loop. A
+ * proposal is not such a call, because every replica applies it.
+ */
 export interface BlockingCall {
   readonly timeoutMs: number;
   readonly endMs: number;

@@ -40,6 +40,7 @@ import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from ".
  */
 const STREAMED_BYTES_MAX = 256 * 1024;
 
+/** Sends one caller's calls to one host, on a call stream or as separate gRPC calls. It never retries. */
 export class HostLink {
   readonly address: string;
   readonly connection: Connection;
@@ -348,6 +349,7 @@ export interface ClientCallOptions {
  */
 export const PARENT_CALL = Symbol("parent");
 
+/** The options of a call that may be one attempt of a repeatable call. */
 export interface AttemptOptions extends ClientCallOptions {
   readonly [PARENT_CALL]?: RepeatableCall | undefined;
 }

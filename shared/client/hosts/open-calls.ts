@@ -29,6 +29,7 @@ const BLOCK_SHARE = 0.02;
  */
 export type StreamCallRequest = Omit<CallSent, "id">;
 
+/** The timeouts and the abort signal of one call to one host. */
 export interface CallLimit {
   readonly timeoutMs: number;
   /** The timeout that is sent to the host, if it is shorter than the client's `timeoutMs`. */
@@ -68,6 +69,7 @@ export interface Settler<T> {
   reject(error: unknown): void;
 }
 
+/** Passes the result or the error of `promise` to `settler`. */
 export function settleWith<T>(settler: Settler<T>, promise: Promise<T>): void {
   promise.then(
     (value) => settler.resolve(value),
@@ -75,6 +77,7 @@ export function settleWith<T>(settler: Settler<T>, promise: Promise<T>): void {
   );
 }
 
+/** The leader of a shard and its term, as a host has reported them in an answer. */
 export interface KnownLeader {
   readonly replicaId: ReplicaId;
   readonly term: Term;
@@ -223,13 +226,16 @@ function wireTimeoutOf(endMs: number, nowMs: number): number {
   return Math.max(1, Math.round(endMs - nowMs));
 }
 
+/** How a `SingleCall` converts its answer, and how it is sent if it is too large for the call stream. */
 export interface SingleTransport<T = unknown> {
   readonly convert: (answer: AnswerSent) => T;
   /** Set for a call that is too large for the stream. It waits in the same queue, and then calls this function. */
   readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<AnswerSent>) | undefined;
 }
 
+/** A call that is sent as its own request, and not in a `CallBlock`. */
 export type SingleCall = OpenCall<StreamCallRequest, unknown>;
+/** An object call that is sent in a `CallBlock`, a batch of calls to the same shard. */
 export type PackedCall = OpenCall<ObjectCall, ObjectReply>;
 
 export function createSingleCall(
@@ -251,6 +257,7 @@ export function isPacked(call: SingleCall | PackedCall): call is PackedCall {
   return "key" in call.content;
 }
 
+/** Returns the nested message that has the call's timeout, such as its proposal or its read. */
 export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: number | null } {
   if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
   return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};

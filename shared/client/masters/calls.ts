@@ -21,6 +21,7 @@ export interface MasterCallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Sends gRPC calls to the masters, and tries one master after the other until one answers. */
 export class MasterCalls {
   readonly addresses: readonly string[];
   readonly #clients: readonly { readonly address: string; readonly client: Client }[];

@@ -53,7 +53,7 @@ export interface KeyspaceRestoreRequest {
   readonly isKeyspace: boolean;
 }
 
-/** @internal */
+/** A shard of a keyspace that is being restored; see CopyShard in proto/backups.proto. @internal */
 export interface RestoringShard {
   readonly shardId: ShardId;
   readonly replicaId: number;

@@ -14,6 +14,7 @@ const DEFAULT_WAIT_MS = 60_000;
 /** Interval between two polls of the masters. */
 export const POLL_MS = 500;
 
+/** What all calls of a MasterClient share: the connections, the check of options, the default timeout, and polling. */
 export class MasterLink {
   readonly calls: MasterCalls;
   readonly check = new OptionCheck("MasterClient");
@@ -89,6 +90,7 @@ export async function ignoreMastersUnavailable<T>(poll: () => Promise<T>): Promi
   }
 }
 
+/** Returns the id of a shard that is given by id or by name. Only a string is looked up on the masters. */
 export async function idOfShard(ask: CallMasters, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await shardIdOf(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
@@ -105,6 +107,7 @@ export async function idsOfShards(
   return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));
 }
 
+/** Returns the fields of a request that record the reason and the author of a change in the masters' history. */
 export function auditRequestFields(options: AuditOptions | undefined) {
   return { reason: options?.reason ?? "", by: options?.by ?? callerName() };
 }

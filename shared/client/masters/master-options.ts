@@ -19,6 +19,7 @@ const FORCED: OptionNames<Client.HostOrderOptions> = { ...ORDER, force: true };
 const CREATE = { ...CALL_OPTIONS, ...MEMBERS, app: true } as const;
 const SELECTION: OptionNames<ShardSelection> = { named: true, app: true, place: true };
 
+/** The names of the options that each kind of MasterClient call accepts. */
 export const MASTER_OPTION_NAMES = {
   call: CALL_OPTIONS,
   wait: WAIT,
@@ -85,6 +86,7 @@ const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
 ]);
 
+/** Warns about unknown options, and about boolean options that have a truthy value of another type. */
 export function checkQueryOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   check.names(options, names);
   for (const [name, value] of Object.entries(options ?? {})) {

@@ -1,5 +1,6 @@
 /** The members and placement rules in requests for new shards and for their defaults. */
 
+/** The fields of a request that give the desired members and the placement of a shard. */
 export const MEMBER_FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
 
 /** The defaults of new shards until an operator sets others. */

@@ -65,8 +65,8 @@ export interface ManagedShard {
   readonly sizeBytes: number;
   readonly replicas: readonly ManagedReplica[];
   /**
-   * Set for a shard that was split: the ids of its two child shards. The split shard has no objects, and forwards
-   * calls.
+   * Set for a retired shard, which is a shard that was split: the ids of its two child shards. A retired shard has no
+   * objects, and forwards calls.
    */
   readonly splitInto?: readonly number[];
   /** Set while the shard refuses writes because a disk or a heap is full. It says which disk or heap is full. */

@@ -110,6 +110,7 @@ class Command<T> implements Settler<T> {
   }
 }
 
+/** Creates the call ids of one client's commands, and tracks which ids are finished and what time each shard has. */
 export class CallIds {
   readonly #client: string;
   readonly #time: () => number;

@@ -10,9 +10,9 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { ReadAhead } from "./page-window.js";
 import { askEachShard, NO_SUCCESSORS } from "./successors.js";
 
-/** Reaches the shards of one keyspace. */
+/** Sends calls to the shards of one keyspace and opens watches on them, optionally in the name of a user. */
 export interface DataRoute {
-  /** The user in whose name the calls are made. Only a host may specify a caller. */
+  /** The user in whose name the calls are made. Only a host or a web server may specify a caller. */
   readonly caller?: string | undefined;
   call(call: ObjectCall, signal?: AbortSignal): Promise<ObjectAnswer>;
   watch(shardId: ShardId, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
@@ -41,6 +41,7 @@ export function createShardFinders(
   });
 }
 
+/** Returns the functions with which `follow` reads pages of rows from an object's shard, and watches that shard. */
 export function createFollowTransport(route: DataRoute, shardOf: (key: string) => Promise<ShardId>): FollowTransport {
   const { caller } = route;
   return {

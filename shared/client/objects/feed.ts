@@ -50,13 +50,14 @@ const PAUSE_MS = { least: 50, perShard: 2 };
 /** How often an idle feed checks whether the set of shards of its keyspace has changed. The check sends no request. */
 const IDLE_CHECK_MS = 1_000;
 
+/** A shard from which the change feed reads, with its range of slots. */
 export interface FeedShard {
   readonly shardId: ShardId;
   readonly firstSlot: number;
   readonly lastSlot: number;
 }
 
-/** How the feed reaches one keyspace. */
+/** What the change feed needs from its client: access to the shards of one keyspace, and a clock. */
 export interface FeedPort {
   readonly route: DataRoute;
   readonly successors: FindSplitSuccessors;
@@ -92,6 +93,7 @@ export type RecordChange =
         readonly timers?: { readonly set: readonly ObjectTimer[]; readonly deleted: readonly string[] };
       });
 
+/** A batch of the change feed whose changes have all the fields of exported records. */
 export interface RecordBatch extends ChangeBatch<RecordChange> {
   /** Set if the changes so far reproduce each shard exactly as it was at some moment between these times. */
   readonly mark?: { readonly fromMs: number; readonly toMs: number };

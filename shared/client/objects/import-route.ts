@@ -15,6 +15,7 @@ import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { countWritten } from "./import-report.js";
 import type { FindSplitSuccessors } from "./successors.js";
 
+/** Finds the shards of one keyspace: the shard that has a key, and the children of a shard that was split. */
 export interface KeyedShards {
   readonly successors: FindSplitSuccessors;
   shardOf(key: string): Promise<ShardId>;
@@ -23,6 +24,9 @@ export interface KeyedShards {
 /** Sends a call. All calls through one such function have the same call id. */
 export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
 
+/**
+ * Writes one page of imported records to a shard. If the shard was split, the records are divided among its children.
+ */
 export async function writePage(
   shards: KeyedShards,
   send: SendWithId,

@@ -110,8 +110,8 @@ export interface ObjectClient {
 
   /**
    * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
-   * one, each once. Rows that are deleted before the reader gets them are left out. The collection needs `follow:
-   * true`.
+   * one, each once. Rows that are deleted before the reader gets them are left out. The collection needs
+   * `follow: true`.
    *
    * Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To resume later, pass the `cursor`
    * of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.

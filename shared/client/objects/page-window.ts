@@ -13,6 +13,7 @@ const PAGES_MAX = 32;
  */
 const SLOW_MS = 500;
 
+/** The number of pages that a transfer may have in flight. It adapts to the latency of the requests. */
 export class PageWindow {
   readonly #max: number;
   readonly #tolerance: number;

@@ -13,6 +13,7 @@ import { describeWithoutContent } from "../../objects/order.js";
 export type RecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
+/** The fields that each kind of imported record may have. */
 export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
   object: [
     "type",
@@ -64,6 +65,7 @@ export function* ignoredFields(record: ObjectRecord, kind: RecordKind): Iterable
   }
 }
 
+/** Names the object of a record by its type and key, such as `account "alice"`. */
 export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): string {
   return `${type} ${JSON.stringify(key)}`;
 }

@@ -34,6 +34,10 @@ interface CommandOptions extends Limit {
   readonly names?: { readonly client: string; readonly alias: string } | undefined;
 }
 
+/**
+ * Sends object calls and watches to the shards of a keyspace, all with the same caller. It is unrelated to the public
+ * `Route` function of a ShardClient.
+ */
 export class Route implements DataRoute {
   readonly caller: string | undefined;
   readonly #shards: Shards;

@@ -129,7 +129,7 @@ interface Gathered extends Target {
   staged: { readonly id: string; parts: number } | undefined;
 }
 
-/** The collections of one object. */
+/** The collections of one imported object, with their rows. */
 export interface ImportedRows {
   readonly collections: readonly EncodedCollection[];
   /** The collections that have rows, or whose number of separate rows the record states. */
@@ -216,8 +216,8 @@ export class RowImport {
       await this.#add(gathered, fields["rows"] ?? []);
       const { refusal, isStorable } = await this.#acceptance(target, name);
       const hasRows = gathered.keys.size > 0;
-      // An export gives every collection its `last`. Without that, an unknown name is more likely misspelled than
-      // retired.
+      // An export gives every collection its `last`. Without `last`, an unknown name is more likely a misspelling than
+      // a collection that the definition no longer declares.
       if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
       if (!isStorable) continue;
       if (refusal !== undefined && hasRows) {

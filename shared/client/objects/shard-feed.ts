@@ -27,7 +27,9 @@ const PART = { itemsMin: 64, itemsMax: 2_000, chars: 128 * 1024 };
 /** Approximate size of the fields that every change repeats besides its state. */
 const CHANGE_BYTES = 64;
 
+/** A page of one shard's changes, with its encoded size. */
 export type SizedPage = ChangesPage<EncodedChange> & { readonly bytes: number };
+/** Requests one page of changes from the shard. */
 export type RequestPage = (request: BacklogRequest & Pick<ChangesRequest, "position">) => Promise<SizedPage>;
 
 export class ShardFeed {

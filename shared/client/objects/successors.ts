@@ -16,6 +16,7 @@ export type FindSplitSuccessors = (shardId: ShardId, error: unknown) => Promise<
 /** The `FindSplitSuccessors` function for shards that are never split. It always rethrows the error. */
 export const NO_SUCCESSORS: FindSplitSuccessors = (_, error) => Promise.reject(error);
 
+/** True if the error says that the shard rejected a request because the shard was split. */
 export function wasSplit(error: unknown): boolean {
   return hasReason(error, "wasSplit");
 }
@@ -34,6 +35,7 @@ export async function askEachShard<T>(
   return (await Promise.all(shardIds.map(askOne))).flat();
 }
 
+/** One page of a shard's results, and the position at which the next page starts. */
 export interface Paged<Page, Position> {
   readonly page: Page;
   /** Undefined after the last page. */
@@ -66,11 +68,9 @@ export async function* readShardPages<Page, Position>(
   }
 }
 
-/**
- * The number of shards that are read concurrently, and the number of answers that are prefetched for each shard. The
- * last answer of most shards is empty.
- */
+/** The maximum number of shards that `readShardPagesWithPrefetch` reads concurrently. */
 export const PREFETCHED_SHARDS = 4;
+/** The maximum number of answers that are prefetched for each shard. The last answer of most shards is empty. */
 const ANSWERS_AHEAD = 2;
 
 /**

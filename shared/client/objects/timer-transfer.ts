@@ -45,7 +45,7 @@ export async function* timerRecords(
   }
 }
 
-/** The timers of one object. */
+/** The timers of one imported object, divided into pages. */
 export interface ImportedTimers {
   readonly pages: EncodedTimer[][];
   /** The checksum of all timers. It does not depend on their order, or on how they were divided into records. */

@@ -90,6 +90,7 @@ interface ExportPosition {
   readonly after?: string | undefined;
 }
 
+/** Yields the export records of all objects in these shards. If `only` is set, it exports only that object type. */
 export async function* exportShards(
   operate: CallShardOperation,
   shardIds: readonly ShardId[],
@@ -214,6 +215,7 @@ export async function importRecords(
   return await new Pass({ ...parts, writes: true, onWarning: checksFirst ? undefined : onWarning }).run(records);
 }
 
+/** The functions with which an import finds the shards of a keyspace and writes to them. */
 export interface ImportTarget {
   readonly shardOf: (key: string) => Promise<ShardId>;
   readonly write: WritePage;

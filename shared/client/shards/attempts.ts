@@ -34,6 +34,7 @@ const BUSY_PAUSE_MS = 50;
  */
 const BUSY_ROUNDS = 4;
 
+/** Tells a `RetryingCall` how to make one attempt of its call, and when and where to retry. */
 export interface AttemptPolicy<T> {
   /** Makes one attempt on `host`. It either returns a promise, or passes the result to `settler`. It never throws. */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
@@ -44,6 +45,7 @@ export interface AttemptPolicy<T> {
   forward?(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<T>;
   /** Returns the shard to call before the hosts are tried again. Default: the shard stays the same. */
   locate?(): ShardId;
+  /** True if the call may be retried after this error. */
   again(error: OpError): boolean;
   onAnswer?(answer: T): void;
   onError?(address: string, error: unknown): void;

@@ -15,13 +15,14 @@ import type { AttemptPolicy } from "./attempts.js";
 import type { MethodName } from "./quick-methods.js";
 import { SilentHosts } from "./silent-hosts.js";
 
-/** A client's knowledge of the shards of objects. */
+/** Lets an object call find the current shard of its key, and tell the client which replica leads that shard. */
 export interface ObjectShards {
   /** Returns the current shard of a key, in the keyspace that `shardId` belonged to. */
   locate(shardId: ShardId, key: string): ShardId;
   learnLeader(shardId: ShardId, leader: KnownLeader | undefined): void;
 }
 
+/** The retry policy of one object call. It keeps its state across all attempts of that call. */
 export class ObjectAttempt implements AttemptPolicy<ObjectReply> {
   readonly limitMs = SILENCE_MS;
   readonly #shards: ObjectShards;

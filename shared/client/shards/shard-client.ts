@@ -423,8 +423,8 @@ export class ShardClient {
 
   /**
    * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined. It runs before
-   * an `RetryingCall` object is allocated, because under overload most writes are rejected. V8 has seen the
-   * `RetryingCall` of waiting calls survive, and would allocate them in the old generation for rejected calls, too.
+   * a `RetryingCall` is allocated, because under overload most writes are rejected. V8 has seen that the `RetryingCall`
+   * objects of waiting calls survive, and would allocate those of rejected calls in the old generation, too.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;

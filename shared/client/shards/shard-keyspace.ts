@@ -71,6 +71,7 @@ export interface ShardKeyspace {
 type WatchOptions = ClientCallOptions & { readonly from?: ReadFrom };
 type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
 
+/** What `Keyspaces` needs from its ShardClient. */
 export interface KeyspacesParts {
   readonly client: {
     read(shardId: ShardId, query: Uint8Array, options?: ShardReadOptions): Promise<Uint8Array | undefined>;

@@ -17,7 +17,10 @@ import { canRetryOnAnotherHost } from "../hosts/retry.js";
 type Again = (error: OpError) => boolean;
 type Limit = ClientCallOptions | undefined;
 
-/** The calls of one shard. Each tries one host after the other as long as `again` returns true. */
+/**
+ * The requests that open a session on one shard, propose in it, and close it. Each request tries one host after the
+ * other as long as `again` returns true.
+ */
 export interface SessionCalls {
   open(limit: Limit, again: Again): Promise<SessionState>;
   propose(attempt: SessionProposal, limit: Limit, again: Again): Promise<ProposeAnswer>;
@@ -175,6 +178,7 @@ export function mayRetryInSession(error: OpError): boolean {
   return error.outcome === "unknown" || error.retryable || canRetryOnAnotherHost(error);
 }
 
+/** Returns the session state for the next proposal: it has the next series id, and acknowledges the current one. */
 export function nextSeries({ shardId, clientId, seriesId }: SessionState): SessionState {
   return { shardId, clientId, seriesId: seriesId + 1, respondedTo: seriesId };
 }

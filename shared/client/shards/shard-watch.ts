@@ -22,6 +22,7 @@ export interface OpenWatch {
   readonly first: IteratorResult<Value>;
 }
 
+/** What `watchShard` needs from its ShardClient to open a watch, and to reopen it after an error. */
 export interface WatchCalls {
   readonly env: ClientEnv;
   /** Tries one host after the other until one answers. */

@@ -1,9 +1,9 @@
 /**
  * Tracks the hosts that stopped responding during one call to an object. A command that hangs or crashes its host would
  * do the same to the next host. So after `HOSTS_MAX` silent hosts, the call is retried only on these hosts, which may
- * come back, as after a power cut. A host does not count if it answers the call late, or responds to other requests
- * while the call is pending. A forwarded attempt counts for its target host, because the forwarding host runs no
- * application code.
+ * come back, as after a power cut. A host is only slow, and does not count, if it answers the call late or with a
+ * timeout error, or responds to other requests while the call is pending. A forwarded attempt counts for its target
+ * host, because the forwarding host runs no application code.
  */
 import { isOpError, OpError } from "../../errors.js";
 import { errorWithOutcome } from "../../wire/index.js";
