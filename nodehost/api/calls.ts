@@ -69,6 +69,7 @@ interface Opened {
   readonly replica: Replica | undefined;
 }
 
+/** Turns a host's proposals, reads and other calls into requests to its local replicas. */
 export class Calls {
   readonly #engine: Engine;
   readonly #env: Env;

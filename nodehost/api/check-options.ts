@@ -23,6 +23,7 @@ import { warn } from "./warn.js";
  * considers the stream stalled.
  */
 const SNAPSHOT_RATE_MIN = 64 * 1024;
+/** The kinds of state machine that an app may have. */
 export const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
 const METRICS = ["counter", "gauge", "histogram"] as const;

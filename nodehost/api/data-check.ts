@@ -24,6 +24,7 @@ const POLL_MS = 10_000;
 /** Minimum time between two writes of the check's progress to disk. */
 const STORE_MS = 5_000;
 
+/** The dependencies and the interval of a `PeriodicDataCheck`. */
 export interface DataCheckParts {
   readonly env: Env;
   readonly files: Files;

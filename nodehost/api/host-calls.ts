@@ -98,8 +98,8 @@ export interface AttachedObjects extends ObjectCalls {
   /** Starts no more effects, and resolves when the running effects have ended. Undefined if no effect is running. */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
   /**
-   * Returns the effect attempts of a replica that is about to stop to its shard, so that they can be run again.
-   * Undefined if the replica has no such attempts.
+   * Call it before a replica stops. It aborts the effects that the replica is running, and reports that to the shard,
+   * so that they can be run again. Undefined if there is nothing to wait for.
    */
   requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
   /**
@@ -140,8 +140,8 @@ export abstract class HostCalls {
 
   /**
    * The time in milliseconds since 1970. All hosts with the same masters agree on it, whatever the clocks of their
-   * machines show. Until the masters have sent their time, it is the clock of this machine. It may jump backwards when
-   * a wrong clock is corrected.
+   * machines show. Until the masters have sent their time, it is the clock of this machine. When a wrong clock is
+   * corrected, it may jump backwards by that clock's error.
    */
   time(): number {
     return this.clock.now();

@@ -74,7 +74,7 @@ export interface MasterClientHost {
 }
 
 /**
- * Creates the master client of a host. With a new data directory it is called one more time, before the host opens, for
- * a client that only asks for the deployment id.
+ * Creates the master client of a host. With a new data directory and no configured `deploymentId`, it is called one
+ * more time, before the host opens, for a client that only asks for the deployment id.
  */
 export type MasterClientFactory = (host: MasterClientHost) => IMasterClient;

@@ -18,6 +18,7 @@ function push({ shardId, unread, reader }: Subscriber, update: LeaderUpdate): vo
   reader.wake();
 }
 
+/** Keeps the latest leader update of each shard, and streams the changes to subscribers. */
 export class LeaderHub {
   readonly #current = new Map<ShardId, LeaderUpdate>();
   readonly #subscribers = new Set<Subscriber>();

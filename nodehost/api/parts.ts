@@ -14,6 +14,7 @@ import type { HostClock } from "./host-clock.js";
 import type { LeaderHub } from "./leader-hub.js";
 import type { WhileLeaderRunners } from "./leader-runs.js";
 
+/** The components of an open host, such as its log, engine and transport. */
 export interface Parts {
   readonly env: Env;
   /** Collects everything that goes to `env.metrics`, and renders it as text. */

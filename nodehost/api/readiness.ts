@@ -54,6 +54,7 @@ interface Pending {
   isReading: boolean;
 }
 
+/** Tracks whether a host that has just opened is ready, and why not. */
 export class Readiness {
   /** Resolves when the host is ready. */
   readonly whenReady: Promise<void>;
@@ -192,8 +193,8 @@ export class Readiness {
     const quorum = quorumSize(replica.raft.membership);
     const stopped = states.filter((state) => state === "stopped").length;
     // Do not wait if no leader can exist. When a whole cluster starts, the stopped peers may be started only after this
-    // host is ready. A replica that may not take part yet at its first start (`hold`) may need an answer from every
-    // member.
+    // host is ready. One stopped peer is enough if the replica is held back from its shard at its first start (`hold`),
+    // because it may need an answer from every member.
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));

@@ -26,6 +26,7 @@ const OLDER_MAX = 5;
  */
 const UNASKED_SHARDS_MAX = 10_000;
 
+/** The host's copy of the masters' registry of shards and hosts, which clients can follow. */
 export class RegistryFeed {
   readonly #table = new RegistryTable();
   readonly #env: Pick<Env, "logger">;

@@ -18,7 +18,10 @@ import type { Parts } from "./parts.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
-/** Lets a host read the phase of a split, and make the snapshots of its children. */
+/**
+ * The functions of the replicated objects with which a host reads the phase of a shard's split, and builds the
+ * snapshots of the new shards.
+ */
 export interface SplitObjects {
   /**
    * Returns the state of the shard's split. Undefined unless a replica with objects runs here. `sealedIndex` is the log
@@ -90,7 +93,8 @@ export async function storeChildReplicas(
 async function land({ parts, order, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
   const { shardId, replicaId, membership } = child;
   const name = `shard ${shardId} replica ${replicaId}`;
-  // Like every first start, this must not reuse the id of a removed replica, which may have voted.
+  // Like every first start, this must not reuse the id of a replica that has been on this host, because that replica
+  // may have voted.
   if (parts.logDb.isRemoved({ shardId, replicaId })) throw new OpError("DL_ERR_REPLICA_REMOVED", name);
   const { incomplete } = parts.logDb.recovery();
   if (incomplete !== undefined) throw new OpError("DL_ERR_DATA_LOST", `${name} may have been here: ${incomplete}`);

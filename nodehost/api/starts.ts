@@ -39,6 +39,7 @@ import { warn } from "./warn.js";
 const NO_ROOM_RETRY_MS = 1_000;
 const NO_ROOM_RETRY_MS_MAX = 15_000;
 
+/** The arguments for starting a replica. */
 export interface ReplicaStart extends Omit<StartSpec, "config"> {
   readonly config: ReplicaConfig;
   readonly whileLeader?: WhileLeader | undefined;

@@ -6,8 +6,8 @@
  * - A reader never goes back in time. The first value is a linearizable read. Later values come from the same replica,
  *   without a restart in between, so its state only moves forward.
  * - A reader does not mistake stale state for current. A replica ends its watches if it has not heard from a leader for
- *   an election timeout, or if it hears from its leader but cannot keep up. Heartbeats do not tell how far a replica is
- *   behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
+ *   an election timeout, or if it hears from its leader but cannot follow its log. Heartbeats do not tell how far a
+ *   replica is behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
  * - A watch keeps no large answer in memory. Answers therefore do not pass through a generator, which would keep its
  *   variables while it waits.
  */
@@ -351,9 +351,9 @@ export class StateWatches {
 }
 
 /**
- * Returns how long a replica may apply nothing before it is checked with a linearizable read. Such a read keeps the
+ * Returns how long a replica may apply no entries before it is checked with a linearizable read. Such a read keeps the
  * shard awake, so the time is long enough for the shard to quiesce between the checks of all its members. A shard's
- * only replica is never checked, because its readers have no other replica to switch to.
+ * only replica with data is never checked, because its readers have no other replica to switch to.
  */
 function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
   const copies = raft.membership.voters.size + raft.membership.nonVotings.size;

@@ -1,6 +1,6 @@
 /**
  * Stores the progress of the background data check, so that restarts neither repeat nor postpone it. If the file is
- * missing or damaged, the check simply starts from the beginning.
+ * missing or damaged, the only effect is that a new pass over all replicas begins.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";

@@ -25,7 +25,7 @@ export const RESERVE_FILE = "reserve";
 
 const MIB = 1024 * 1024;
 const FILE_SHARE = 1 / 32;
-/** The size to which the reserve file can shrink while the host runs. This rest is kept for the next start. */
+/** The size to which the reserve file can shrink while the host runs. This last piece is kept for the next start. */
 const START_BYTES = MIB / 2;
 /** With less free space than this, the log cannot allocate even its smallest segment file. */
 const STARVED_BYTES = 1.5 * MIB;
@@ -60,6 +60,7 @@ export async function writeReleasingReserveIfFull<T>(
   }
 }
 
+/** The dependencies and callbacks of a `DiskReserve`. */
 export interface ReserveParts {
   readonly env: Pick<Env, "now" | "timers" | "logger" | "metrics">;
   readonly files: Files;

@@ -63,6 +63,7 @@ export interface LocalHostIdentity {
   readonly deploymentId: number;
 }
 
+/** The durable records about other hosts, with which a host detects outdated or copied data directories. */
 export class PeerRegister implements PeerRecordStore {
   readonly #self: LocalHostIdentity;
   readonly #rows: RowFile;
@@ -293,7 +294,10 @@ export async function throwIfDirectoryRefused(place: Omit<RowFileOptions, "name"
   if (refusal !== undefined) throw new OpError(refusal.code, `${place.directory}: ${refusal.detail}`);
 }
 
-/** Throws unless `hello` can come from a later start of the known data directory, and not from a copy of it. */
+/**
+ * Throws unless `hello` can come from a later start of the known data directory on the same disk, and not from a copy
+ * of it.
+ */
 function checkLater(hello: Hello, known: Known): void {
   const { hostId, incarnation, recoveredWalSequence } = hello;
   const { counter, nonce } = incarnation;

@@ -13,7 +13,7 @@ import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { AnswerSent } from "../../shared/wire/calls.js";
 
-/** The stream on which a block has arrived. */
+/** The call stream on which a block (a batch of object calls) has arrived. */
 export interface BlockStream {
   /** Queues an answer that completes `calls` calls. */
   queue(answer: AnswerSent, memory: CallMemoryAccount, calls: number): void;
@@ -36,6 +36,7 @@ export interface ReceivedCallBlock {
   readonly memory: CallMemoryAccount;
 }
 
+/** The decoded calls of a block, with their shard and timeout. */
 export interface BlockContent {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];

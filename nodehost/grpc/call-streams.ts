@@ -223,7 +223,7 @@ class CallStream implements BlockStream {
 
   /**
    * Starts the calls of a message. While some of them wait for a later event loop iteration, the stream is paused, so
-   * that no further messages are decoded.
+   * that it decodes few further messages.
    */
   #take(message: CallsRequestSent): void {
     const calls = message.calls ?? [];

@@ -16,8 +16,9 @@ import type { TimeMs } from "../../shared/types/ids.js";
 const WAIT_MS = 100;
 export const WINDOW_CALLS_MIN = 1_024;
 /**
- * The minimum window holds at most as many calls as run for this many milliseconds in application code. One shard gets
- * half of the window, which keeps the shard busy for clients with a round trip of up to 200 ms.
+ * If calls are expensive, the minimum window is lowered to the number of calls whose application code runs for this
+ * many milliseconds in total. One shard gets half of the window, which keeps the shard busy for clients with a round
+ * trip of up to 200 ms.
  */
 const WORK_MS = 400;
 const EXPENSIVE_CALLS_MIN = 64;
@@ -37,6 +38,7 @@ const LOOK_MS = 125;
 /** Minimum window of a stream, regardless of the number of streams. */
 const STREAM_MIN = 16;
 
+/** Computes how many calls may be open on all call streams of a host together. */
 export class CallWindow {
   #calls = WINDOW_CALLS_MIN;
   #answered = 0;

@@ -36,6 +36,7 @@ export interface GrpcCallContext {
   readonly bytes: Pick<CallMemoryAccount, "lookUp" | "nextTurn" | "setAnswer" | "sibling">;
 }
 
+/** A message as its sender may write it: every field may be absent or null. */
 export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 export type SessionOnWire = Sent<SessionState>;
 export type ProposeOnWire = Sent<{
@@ -55,7 +56,9 @@ export type ReadOnWire = Sent<{
 }>;
 
 export type WatchOnWire = Sent<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
+/** The request that opens a session. */
 export type OpenOnWire = Sent<{ shardId: number; timeoutMs: number }>;
+/** The request that closes a session. */
 export type CloseOnWire = Sent<{ session: SessionOnWire; timeoutMs: number }>;
 
 export interface ProposeReply {
@@ -82,6 +85,7 @@ export interface WatchReply {
   readonly found: boolean;
 }
 
+/** Serves the proposals, reads, watches and sessions of gRPC clients with this host's replicas. */
 export class DataCalls {
   readonly #host: HostCalls;
   readonly #registry: RegistryFeed;

@@ -5,7 +5,7 @@
  * how many hosts a command may have crashed.
  *
  * Invariants:
- * - A call is forwarded by one host only: a forwarded call has the metadata FORWARDED, and is never forwarded again.
+ * - A call is forwarded by one host only: a forwarded call has FORWARDED_METADATA_KEY, and is never forwarded again.
  * - A caller gains no rights. Forwarded calls present the certificate of this host, which may make all calls. So only
  *   calls for the role "data" are forwarded, after this host has checked that the caller has that role. Calls and
  *   watches of objects also carry the caller's name and role, which the other host trusts because they come from a

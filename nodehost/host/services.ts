@@ -55,6 +55,7 @@ export interface ServicesContext {
   readonly asked: () => Promise<void>;
 }
 
+/** The running services of a host: its gRPC API and its reports to the masters, if they are configured. */
 export interface Services {
   /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
   readonly apiAddress: string;

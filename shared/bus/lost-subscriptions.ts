@@ -11,8 +11,8 @@ import type { Env, TimerHandle } from "../env/env.js";
 export interface LostSubscriptionsOptions {
   readonly env: Pick<Env, "timers" | "random" | "logger">;
   /**
-   * Subscribes again, and calls `handled` once the broker has had its chance to refuse. Does nothing without a
-   * connection.
+   * Subscribes again, and calls `handled` once the broker has processed the attempt, and any refusals have arrived.
+   * Does nothing without a connection.
    */
   readonly resubscribe: (sids: readonly number[], handled: () => void) => void;
   /** Called when the first subscription is lost, and when none is lost any more. */

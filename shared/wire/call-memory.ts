@@ -29,6 +29,7 @@ interface Connection {
   refused: number;
 }
 
+/** Tracks and limits the memory that the gRPC calls of a process use, for each connection and in total. */
 export class CallMemory {
   readonly #soon: ((call: () => void) => void) | undefined;
   readonly #bytesMax: number;

@@ -58,6 +58,7 @@ function codec<T>(type: MessageType<T>) {
 const request = codec<CallsRequestSent>(v1.CallsRequest);
 const reply = codec<CallsReplySent>(v1.CallsReply);
 
+/** The gRPC definition of `Calls`, the bidirectional stream that carries many calls and their answers. */
 export const CALLS = {
   path: "/drumline.v1.NodeHost/Calls",
   requestStream: true,

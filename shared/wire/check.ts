@@ -51,12 +51,14 @@ export function truncateForWire(value: string, charsMax: number = LIMITS.wireTex
   return (value.length <= charsMax ? value : `${value.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 
+/** Validates that a list has at most `max` elements. Returns an empty list if it is absent. */
 export function list<T>(values: Maybe<readonly T[]>, max: number, what: string): readonly T[] {
   const checked = values ?? [];
   if (checked.length > max) throw new MalformedError(`${checked.length} ${what}, at most ${max}`);
   return checked;
 }
 
+/** Returns a required field, or throws MalformedError if it is absent. */
 export function present<T>(value: Maybe<T>, what: string): T {
   if (value === null || value === undefined) throw new MalformedError(`${what} is missing`);
   return value;

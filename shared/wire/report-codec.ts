@@ -349,6 +349,7 @@ function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {
   return splitId === 0 ? NEVER_SPLIT : { splitId, phase };
 }
 
+/** Decodes the new shards of a split, each with its first hash slot. */
 export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] | null | undefined): ChildSlots[] {
   return list(children, 2, "children").map(({ shardId, firstSlot }) => {
     return { shardId: positive(shardId, "shardId"), firstSlot: uint(firstSlot, "firstSlot") };

@@ -41,6 +41,7 @@ export function withSignature(message: Uint8Array, signature: ControlSignature):
   return bytes;
 }
 
+/** A received message, separated from its signature. */
 export interface SplitMessage {
   readonly message: Uint8Array;
   /** Undefined for an unsigned message. */

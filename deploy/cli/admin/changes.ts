@@ -142,6 +142,7 @@ export async function undrainHosts(call: Call, words: readonly string[], flags: 
   await order(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
 }
 
+/** Puts hosts into maintenance for the time given by --for. */
 export async function maintainHosts(call: Call, words: readonly string[], flags: MaintenanceFlags): Promise<void> {
   const forMs = durationOf("for", flags.for);
   await order(call, { words, wanted: "maintenance", flags }, (ids, options) =>
@@ -161,6 +162,7 @@ export async function removeHosts(call: Call, words: readonly string[], flags: H
   return reportConfirmation(call.output, flags);
 }
 
+/** Declares silent hosts lost, or with `undo` withdraws that declaration. */
 export async function acknowledge(
   { output, admin }: Call,
   words: readonly string[],
@@ -202,6 +204,7 @@ export async function cancelOperation(
   return canceled ? EXIT.ok : EXIT.failed;
 }
 
+/** Pauses or resumes the masters' scheduler. */
 export async function setScheduler(
   output: Output,
   admin: MasterClient,

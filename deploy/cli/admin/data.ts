@@ -83,6 +83,7 @@ export async function runInspect(output: Output, flags: DataFlags): Promise<numb
   return code;
 }
 
+/** Recovers a shard from a lost quorum, by shrinking its membership in a stopped host's data directory. */
 export async function runShrink(output: Output, flags: ShrinkFlags): Promise<number> {
   const report = await shrinkToSurvivors({
     ...placeOf(flags),

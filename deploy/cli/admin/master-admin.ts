@@ -58,7 +58,8 @@ export async function replaceMaster(
     if (!dry && flags.wait === true) await untilVoter(call, next);
   } else {
     const removesFirst = await isRemovedFirst(call, old);
-    // The leader promotes the new master automatically, so the removal cannot wait until the new master has caught up.
+    // With `removesFirst`, remove the old master right after adding the new one. The removal cannot wait until the new
+    // master has caught up, because the leader then promotes it automatically.
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
@@ -139,8 +140,8 @@ async function change({ output, admin }: Call, { action, raftAddress, flags }: C
 }
 
 /**
- * Waits until the new master is a voter. It gives up after the command's timeout, because somebody has to start that
- * master by hand.
+ * Waits until the new master is a voter. It gives up after the command's timeout, because this command does not start
+ * that master: somebody else has to.
  */
 async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: string): Promise<void> {
   const endMs = performance.now() + timeoutMs;

@@ -36,6 +36,7 @@ export async function waitForKeyspaceSplits({ output, admin }: Pick<Call, "outpu
   return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
 }
 
+/** Returns status lines about a keyspace's wanted number of shards and its splits. */
 export function growthLines({ wantedShards, shards, retiredShards, growth }: ManagedKeyspace): string[] {
   return [
     ...(wantedShards === "auto" ? ["the masters choose the number of shards"] : []),

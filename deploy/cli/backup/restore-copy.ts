@@ -33,6 +33,7 @@ const IMPORT_MS = 3_600_000;
  */
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
+/** The flags for restoring a keyspace or shard from a backup as a new one. */
 export interface CopyFlags extends AdminRequestFlags, MemberFlags {
   readonly from: string;
   readonly keyspace?: string;
@@ -106,6 +107,7 @@ function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard
   throw new OpError("DL_ERR_INVALID_ARGUMENT", "--as needs --keyspace or --shard, which names the part of the backup");
 }
 
+/** Describes a keyspace in the backup as the source of a restore. */
 export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name: string): RestoreOriginal {
   const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
   const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
@@ -113,6 +115,7 @@ export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name
   return { what: `keyspace ${name}`, spec, shardIds, ...(!areEqual && { firstSlots }), isKeyspace: true };
 }
 
+/** Describes a single shard in the backup as the source of a restore. */
 export function shardOriginal({
   shardId,
   spec,
@@ -198,6 +201,7 @@ function cautions(copy: PreparedRestore, masters: MasterView): string[] {
   ];
 }
 
+/** Returns a warning if the shards of a keyspace of objects were not saved at the same point in time. */
 export function inconsistencyWarnings({ backup, original, order, holdsObjects }: PreparedRestore): string[] {
   if (!holdsObjects || order.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
     return [];

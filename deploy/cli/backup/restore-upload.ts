@@ -10,6 +10,7 @@ const PIECE_MS = 60_000;
 /** Each request costs a round trip, so on a high-latency link it carries up to this many pieces. */
 const PIECES_MAX = 8;
 
+/** An export to upload, and the API address of the host that receives it. */
 export interface Upload {
   readonly apiAddress: string;
   readonly description: ExportDescription;

@@ -48,7 +48,7 @@ async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolea
 
 /**
  * Requests the restore of lost shards. Hosts read a backup in a shared directory themselves. Any other backup is
- * uploaded to the hosts.
+ * uploaded to the hosts, unless the feature level is too low for uploads.
  */
 async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;

@@ -11,7 +11,10 @@ import { backupDamagedError, StoredBackup } from "./stored.js";
 
 const NAMED_MAX = 5;
 
-/** Verifies a backup and prints the findings. If it is damaged, then rejects with DL_ERR_BACKUP_DAMAGED. */
+/**
+ * Verifies a backup and prints the findings. If the backup is damaged, it rejects with DL_ERR_BACKUP_DAMAGED after
+ * printing them.
+ */
 export async function verifyBackup(call: Call, word: string): Promise<void> {
   const { output } = call;
   const backup = await StoredBackup.open(call, word);

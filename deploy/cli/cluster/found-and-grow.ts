@@ -115,7 +115,10 @@ function settingsOf(flags: ClusterFlags, configPath: string | undefined): Loaded
   return loadConfig("serve", { flags: { ...flags, masters, host }, env: process.env, file });
 }
 
-/** Adds the default port to an address that has none. A number alone is a port of this machine. */
+/**
+ * Adds the default port to an address that has none. A number alone is a port of this machine, as in the setting
+ * `masters`.
+ */
 function withPort(word: string): string {
   if (/^\d+$/.test(word) || parseHostPort(word) !== undefined) return word;
   return /^[^:]*:[^:]*$/.test(word) ? word : hostPortText(word.replace(/^\[(.*)\]$/, "$1"), MASTER_PORT);

@@ -102,7 +102,7 @@ function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | und
   return `${name} needs machine ${vital}: ${machines.length} of ${pluralize(shard.voters, "voter runs", "voters run")}, on ${machines.join(", ")}`;
 }
 
-/** Formats the progress as one line. */
+/** Formats the fault tolerance status as one line for the operator. */
 export function progressText({ complete, masters, shards }: FaultToleranceStatus): string {
   const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${pluralize(shards.total, "shard is", "shards are")} safe`;
   return `${complete ? "complete: any one machine may be lost" : "not complete"}; ${counts}`;

@@ -4,6 +4,7 @@ import type { Access } from "../../../shared/access/index.js";
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Output } from "./output.js";
 
+/** The context of one invocation of a CLI command: its output, global options and clients. */
 export interface Call {
   readonly output: Output;
   readonly configPath: string | undefined;
@@ -19,4 +20,5 @@ export interface Call {
 /** The implementation of a command. If its result is a number, that is the exit code. */
 export type Action = (call: Call) => unknown;
 
+/** Wraps the implementation of a command as an action handler for Commander. */
 export type Run = (action: Action) => () => Promise<void>;

@@ -7,6 +7,7 @@ import { escapeJson } from "../../../shared/codec/json-text.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "./escape.js";
 
+/** The exit codes of the CLI. */
 export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fatal: 70 } as const;
 
 /** The parts of an OpError that are shown. */

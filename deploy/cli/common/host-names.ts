@@ -9,7 +9,7 @@ import type { Output } from "./output.js";
 
 const HOST_ID = /\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g;
 
-/** Replaces the host ids in a text. */
+/** A function that replaces the host ids in a string by host names. */
 export type HostNames = (text: string) => string;
 
 interface NamedHost {
@@ -17,14 +17,15 @@ interface NamedHost {
   readonly labels?: Readonly<Record<string, string>> | null;
 }
 
+/** Returns a replacer that shows each host by its name, or by the first 8 characters of its id if it has no name. */
 export function namesOf(hosts: readonly NamedHost[]): HostNames {
   const names = new Map(hosts.map(({ hostId, labels }) => [hostId, labels?.["name"] ?? ""]));
   return (text) => text.replace(HOST_ID, (id: string, begin: string) => names.get(id) || begin);
 }
 
 /**
- * For use in sentences: replaces the ids of hosts that have a unique name. Other ids stay complete. For example, a host
- * may share its name with the host that it has replaced.
+ * Returns a replacer for use in sentences, which replaces only the ids of hosts that have a unique name. Other ids stay
+ * complete, for example that of a host which shares its name with the host that it has replaced.
  */
 export function createHostIdReplacer(hosts: readonly NamedHost[]): HostNames {
   const counts = new Map<string | undefined, number>();
@@ -47,6 +48,7 @@ export function enableHostNames(output: Output, admin: MasterClient): void {
   };
 }
 
+/** Fetches the hosts from the masters, and returns the replacer of `namesOf` for them. */
 export async function hostNames(admin: MasterClient): Promise<HostNames> {
   return namesOf(await admin.hosts());
 }

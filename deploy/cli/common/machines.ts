@@ -18,6 +18,7 @@ export async function hostsOnMachine(admin: MasterClient, machine: string): Prom
   throw new OpError("DL_ERR_HOST_NOT_FOUND", `no host is on machine ${JSON.stringify(machine)}, there are: ${names}`);
 }
 
+/** A host's data for the table that has one row per machine. */
 export interface MachineHost extends HostLocation {
   readonly state: string;
   readonly replicas: number;

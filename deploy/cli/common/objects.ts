@@ -9,6 +9,7 @@ import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
 import { escapeControlChars } from "./escape.js";
 
+/** Connects an object client to the keyspace, and runs `use` with it. */
 export async function withKeyspace<T>(
   call: Call,
   keyspace: string,
@@ -142,6 +143,7 @@ function versionsText(shard: ObjectShardStatus): string {
   return texts.join("; ");
 }
 
+/** Returns the names of the object types that appear in these shards' statuses. */
 export function typesOf(shards: readonly ObjectShardStatus[]): string[] {
   return [
     ...new Set(shards.flatMap(({ objects, versions }) => [objects, ...Object.values(versions)].flatMap(Object.keys))),

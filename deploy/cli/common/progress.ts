@@ -3,9 +3,13 @@ import type { Output } from "./output.js";
 
 const INTERVAL_MS = 5_000;
 
-/** Called after each item. It needs no timer, so it also works in a synchronous loop. */
+/**
+ * Prints a progress line if one is due. Call it after each item. It needs no timer, so it also works in a synchronous
+ * loop.
+ */
 export type ShowProgress = (text: () => string) => void;
 
+/** Returns a function that prints a progress line to stderr, at most once per `INTERVAL_MS`. */
 export function progressOn(output: Pick<Output, "json" | "note">): ShowProgress {
   let shownMs = performance.now();
   return (text) => {

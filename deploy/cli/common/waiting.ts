@@ -7,6 +7,7 @@ import type { Output } from "./output.js";
 const POLL_MS = 200;
 const LINE_MS = 2_000;
 
+/** Prints a command's progress, and what it is waiting for, without repeating a line. */
 export class WaitReporter {
   readonly #output: Output;
   #last = "";

@@ -10,6 +10,7 @@ export interface HostRead {
   readonly values: ReadonlyMap<string, readonly number[]>;
 }
 
+/** The result of comparing the recorded outcomes of writes with the values that were read back. */
 export interface WriteCheck {
   /** Acknowledged writes that are missing in an answer. */
   readonly lost: number;

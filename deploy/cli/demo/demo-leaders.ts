@@ -26,6 +26,7 @@ export function leaderFirst(rows: ReadonlyMap<string, LeaderRow>): string[] {
   return [...all.filter(isLeader), ...all.filter((address) => !isLeader(address))];
 }
 
+/** Tracks the leader of each shard, as the hosts report it. */
 export class LeaderView {
   readonly #rows = new Map<number, Map<string, LeaderRow>>();
   readonly #streams = new Map<string, AbortController>();

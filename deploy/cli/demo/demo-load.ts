@@ -35,6 +35,7 @@ export interface LoadTotals {
   readonly maxGapEndedMs: number;
 }
 
+/** The demo's write load: one `ShardWriter` for each shard, and the connections that the writers use. */
 export class Load implements WriterPort {
   readonly #leaders = new LeaderView();
   readonly #clients = new Map<string, HostClient>();

@@ -35,6 +35,7 @@ export interface PhaseLine {
 type Style = Parameters<typeof styleText>[0];
 type Paint = (style: Style, text: string) => string;
 
+/** Returns a function that styles a string for the terminal, or leaves it unchanged if `colors` is false. */
 export function painter(colors: boolean): Paint {
   return colors ? (style, text) => styleText(style, text, { validateStream: false }) : (_style, text) => text;
 }
@@ -99,6 +100,7 @@ export function withThousandsSeparators(value: number): string {
   return String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
+/** Formats milliseconds as seconds, for example "1.5 s". */
 export function seconds(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`;
 }

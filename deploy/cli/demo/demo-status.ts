@@ -13,6 +13,7 @@ export interface FeedOptions {
 
 const EVERY_MS = 500;
 
+/** Polls the masters and the write load, and passes each status to `show`. */
 export class StatusFeed {
   readonly #options: FeedOptions;
   #timer: NodeJS.Timeout | undefined;

@@ -55,6 +55,7 @@ interface Failover {
   readonly operations: readonly number[];
 }
 
+/** Runs the demo's scenario of failures and repairs, step by step. */
 export class DemoStory {
   readonly #cluster: LocalCluster;
   readonly #options: StoryOptions;

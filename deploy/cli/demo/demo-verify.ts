@@ -152,6 +152,7 @@ export async function replicasEqual(
   }
 }
 
+/** Options of `replicasEqual`. */
 export interface EqualOptions {
   readonly voters: number;
   readonly limit: Deadline;

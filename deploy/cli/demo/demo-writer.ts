@@ -11,6 +11,7 @@ import { isOpError } from "../../../shared/errors.js";
 /** Number of keys per shard. */
 export const KEYS = 64;
 
+/** The routing, network and clock functions that a `ShardWriter` needs. */
 export interface WriterPort {
   /** Addresses for writes to the shard, best first; empty if none is known. */
   route(shardId: number): readonly string[];

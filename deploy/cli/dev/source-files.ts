@@ -13,6 +13,7 @@ import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
 export const LOADED_LIST = "loaded-files.jsonl";
 export const POLL_MS = 250;
 
+/** Detects changes of a module's source files by polling them. */
 export class SourceFiles {
   readonly #listPath: string;
   readonly #versions = new Map<string, string>();

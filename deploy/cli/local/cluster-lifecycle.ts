@@ -9,6 +9,7 @@ import { constants, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { type ClusterOptions, LocalCluster } from "./local-cluster.js";
 
+/** Options of `withCluster`. */
 export interface ClusterLifeOptions extends Omit<ClusterOptions, "directory"> {
   /** The command, for the name of the temporary directory. */
   readonly name: string;

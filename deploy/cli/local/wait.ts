@@ -15,6 +15,7 @@ export interface WaitOptions {
   readonly everyMs?: number;
 }
 
+/** An overall time limit and abort signal that several waits share. */
 export class Deadline {
   readonly signal: AbortSignal;
   readonly #startMs = performance.now();

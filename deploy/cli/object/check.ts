@@ -83,8 +83,8 @@ async function loadDefinitions(module: string) {
 }
 
 /**
- * Returns the keyspaces to check: those that run the module's app. If the backup has only one keyspace, that is chosen
- * whatever its app, because the file of a new release often has a different name.
+ * Returns the keyspaces to check: those that run the module's app. Restored copies are left out. If the backup has only
+ * one other keyspace, that is chosen whatever its app, because the file of a new release often has a different name.
  */
 function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);

@@ -105,7 +105,8 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
-  // A shard returns its newest failures, so one can have been missed only if all the returned failures are new.
+  // A shard returns its newest failures, so a failure can have been missed only if all those that its shard has
+  // returned are new.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;

@@ -19,6 +19,7 @@ import { pluralize } from "../../../shared/text/count.js";
 import type { ShowProgress } from "../common/progress.js";
 import { readObjectLines } from "./lines.js";
 
+/** A file of objects, one per line, that is being imported. */
 export class ImportFile {
   readonly #file: string;
   readonly #types: readonly string[] | undefined;

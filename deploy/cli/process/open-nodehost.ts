@@ -37,6 +37,7 @@ export interface ReadyHost {
   readonly pid: number;
 }
 
+/** Options of `openNodeHost`: the settings, output and lifecycle of the process that runs the host. */
 export interface HostProcess {
   readonly output: Output;
   readonly values: NodeHostConfig;

@@ -34,7 +34,7 @@ export async function hiddenLoopback({ host, listenHost }: Named, resolve = reso
   return address !== undefined && isLoopback(address) ? address : undefined;
 }
 
-/** Says that only this machine reaches a process, and what to do about it. */
+/** Returns the warning that only this machine can reach a process, with advice on what to do about it. */
 export function loopbackText(host: string, address: string): string {
   const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts), so no other machine reaches its ports`;
   return `${cause}: give --listen-host 0.0.0.0, or map ${host} to the address that the others use`;

@@ -46,6 +46,7 @@ import type { Run } from "../common/call.js";
 import { parseIdArgument } from "../common/words.js";
 import { addBackupVerbs } from "./backup.js";
 
+/** Adds the commands with which an operator queries or changes a running deployment, such as `status` and `host`. */
 export function addOperateVerbs(program: Command, run: Run): void {
   program
     .command("status")

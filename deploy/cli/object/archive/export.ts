@@ -11,6 +11,7 @@ import { type ArchiveReader, isMarked, type MarkedPosition } from "./reader.js";
 import type { LineSorter } from "./sorter.js";
 import { parseTime, timeText } from "./time.js";
 
+/** The flags that select what is exported from an archive: --at, --changed-after and --type. */
 export interface Selection {
   readonly at?: string | undefined;
   readonly changedAfter?: string | undefined;
@@ -20,7 +21,7 @@ export interface Selection {
 type Note = (text: string) => void;
 
 /**
- * Chooses the mark to export, and replays the archive's changes up to it into a `ArchiveExportBuilder`. All input is
+ * Chooses the mark to export, and replays the archive's changes up to it into an `ArchiveExportBuilder`. All input is
  * read before any output is written, so that a damaged archive exports nothing.
  */
 export function foldArchive(

@@ -27,14 +27,15 @@ export interface ObjectName {
 }
 
 /**
- * Where a change lies, for `--changed-after`: whether it is after that time, and whether it is in the archive's last
- * base directory.
+ * How recent a change in the archive is: whether it comes after the mark that `--changed-after` selects, and whether it
+ * is in the last base directory that has a mark.
  */
 export interface ChangePeriod {
   readonly isLater: boolean;
   readonly isInLastBase: boolean;
 }
 
+/** Callbacks for each object while an export is built from an archive. */
 export interface FoldListener {
   onExported(): void;
   /** Called for an object that has changed after `--changed-after`, but did not exist at the exported mark. */

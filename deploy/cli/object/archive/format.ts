@@ -1,6 +1,7 @@
 /**
  * The file names and line formats of an archive (docs/reference/archive.md). An archive consists of bases. A base is a
- * directory of numbered files, which hold a listing of all objects and then the changes that followed it.
+ * directory of numbered files, which together hold one continuous stretch of the change feed: a listing of all objects,
+ * and then the changes that followed it.
  *
  * Every line that is not a change is sealed: it ends with the CRC-32 of its file up to that position. A change counts
  * only once a sealed line follows it.
@@ -10,6 +11,7 @@ import { valueToJson } from "../../../../nodehost/objects.js";
 import type { RecordBatch, RecordChange } from "../../../../shared/client/objects/feed.js";
 import { isoOf } from "./time.js";
 
+/** The version of the archive's file format. */
 export const FORMAT = 1;
 /** Suffix of the one file that is still being written. */
 export const OPEN_FILE_SUFFIX = ".open";
@@ -48,6 +50,7 @@ export interface Header {
   readonly gap?: string | undefined;
 }
 
+/** A line that records the change feed's cursor, at which an archiver can resume, and optionally a mark. */
 export interface Checkpoint {
   readonly cursor: string;
   readonly mark?: Mark;
@@ -55,10 +58,12 @@ export interface Checkpoint {
 
 export type SealedLineContent = Header | Checkpoint | { readonly end: true };
 
+/** Returns the name of the base directory that begins at this time. */
 export function baseName(timeMs: number): string {
   return `base-${isoOf(timeMs).replaceAll(":", "-")}`;
 }
 
+/** Returns the time in the name of a base directory, in milliseconds since 1970. */
 export function timeOfBase(base: string): number {
   return Date.parse(base.replace(BASE_NAME, "$1:$2:$3"));
 }

@@ -7,7 +7,7 @@ import { copyError, detailOf, type OpError } from "../../../../shared/errors.js"
 import { sampleTimes } from "./base-times.js";
 import { type ArchiveReader, isDamage, isMarked, type MarkedPosition } from "./reader.js";
 
-/** A running archiver writes marks more often than this. */
+/** A mark that is older than this counts as stale, because a running archiver writes marks more often. */
 export const STALE_MS = 10_000;
 /**
  * Margin around the sampled times of a base directory (base-times.ts). If the clock has jumped, marks can lie outside

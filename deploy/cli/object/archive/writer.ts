@@ -30,7 +30,10 @@ import {
 import { type ArchiveReader, basesIn, isDamage, type Position, undefinedIfMissing } from "./reader.js";
 
 const MIB = 1024 * 1024;
-/** Minimum time between two marks that are written, because each mark costs two fsyncs. */
+/**
+ * Interval at which marks are written while a file stays open. It limits their number, because each mark costs two
+ * fsyncs.
+ */
 const MARK_INTERVAL_MS = 1_000;
 /**
  * A file is finished when it reaches either limit. `ageMs` bounds how much recent history is missing from a copy that
@@ -38,8 +41,9 @@ const MARK_INTERVAL_MS = 1_000;
  */
 const FILE = { ageMs: 60_000, bytes: 64 * MIB };
 /**
- * Limits of a base directory. A new base begins after `ageMs`. An export reads a whole base, so a new base also begins
- * when the current one has reached both `bytes` and `growth` times the size of its initial listing of all objects.
+ * Limits of a base directory. A new base begins after `ageMs`, or after --keep if that is shorter. An export reads a
+ * whole base, so a new base also begins when the current one has reached both `bytes` and `growth` times the size of
+ * its initial listing of all objects.
  */
 const BASE = { ageMs: 86_400_000, bytes: 1024 * MIB, growth: 5 };
 
