@@ -8,6 +8,7 @@ import { LIMITS } from "../../shared/limits.js";
  */
 export type ChangeLogBound = number | true;
 
+/** Describes the valid sizes of a change log, for error messages. */
 export const CHANGE_LOG_SIZES = 'a size from 1KiB to 1GiB, such as "64MiB"';
 
 const UNITS: Readonly<Record<string, number>> = {

@@ -25,6 +25,7 @@ export interface HttpOptions {
   readonly names?: readonly string[];
 }
 
+/** Handles a request for a path that the HTTP server does not serve itself. */
 export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
 
 /** The state of the process that runs the HTTP server. `defer` registers a step to run at shutdown. */
@@ -35,6 +36,7 @@ export interface Lifecycle {
   defer(step: () => Promise<void>): void;
 }
 
+/** The options of `startHttp`. */
 export interface ProcessHttp {
   /** Undefined: no HTTP server. */
   readonly address: string | undefined;

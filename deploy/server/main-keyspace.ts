@@ -222,7 +222,7 @@ function whyNotStarted({ master, host }: StartupContext, shardId: ShardId): stri
   return master.loop.view()?.observeOnly ?? "";
 }
 
-/** Describes the part of the keyspace that is not running; empty if all its shards do. */
+/** Describes the part of the keyspace `main` that is not running; empty if all its shards run. */
 export function whyIncomplete({ master, host }: StartupContext): string {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
   if (ranges === undefined) return `keyspace ${MAIN} does not exist`;

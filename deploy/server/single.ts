@@ -44,8 +44,8 @@ import { makeSockets, type Sockets } from "./sockets.js";
 /** Timeout of the shutdown. It is longer than the timeouts with which the host and the master close their own parts. */
 const CLOSE_LIMIT_MS = 150_000;
 /**
- * Interval of a dummy timer that keeps the process alive. The timers of `Env` do not keep it alive, and no socket is
- * open during start-up and shutdown.
+ * Interval of a dummy timer that keeps the process alive. The timers of `Env` do not keep it alive, and neither does
+ * any socket at the beginning of start-up and the end of shutdown.
  */
 const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;

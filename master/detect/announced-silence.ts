@@ -8,6 +8,7 @@ import type { EventRecord } from "../db/index.js";
 import { HOST_STATES } from "./host-states.js";
 import type { HostState } from "./types.js";
 
+/** A host's ongoing silence, as the event log has recorded it. */
 export interface AnnouncedSilence {
   readonly state: "Disconnected" | "Down";
   /** Wall-clock time of the first event about this silence. */
@@ -23,6 +24,7 @@ const STATE_BY_KIND: ReadonlyMap<string, HostState> = new Map(
   (Object.keys(HOST_STATES) as HostState[]).map((state) => [eventKindOf(state), state]),
 );
 
+/** Returns the hosts that became Disconnected or Down according to the event log, and have not returned since. */
 export function announcedSilences(events: readonly EventRecord[]): ReadonlyMap<HostId, AnnouncedSilence> {
   const silences = new Map<HostId, AnnouncedSilence>();
   for (const { kind, subject: hostId, atMs } of events) {

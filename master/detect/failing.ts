@@ -79,7 +79,8 @@ function isStillReporting(host: TrackedHost): boolean {
 }
 
 /**
- * Hosts that are simply dead are handled by the outage rule (outage.ts), and count neither as affected nor as healthy.
+ * True if so many hosts are in `some` that they probably share a cause. Hosts that are simply dead are handled by the
+ * outage rule (outage.ts), and count neither as affected nor as healthy.
  */
 function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): boolean {
   if (some.length < 2) return false;

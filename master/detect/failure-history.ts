@@ -123,8 +123,8 @@ export class FailureHistory {
   }
 
   /**
-   * True if the host has recently been unreliable: it has had more than one failure, or a long outage while it was
-   * running. This is a lower threshold than `isFailing`.
+   * True if the host has had more than one failure within `failureWindowMs`, or a long outage while it was running, and
+   * its last failure ended at most `steadyMs` ago. This is a lower threshold than `isFailing`.
    */
   isUnsteady(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;
@@ -133,7 +133,11 @@ export class FailureHistory {
     return crashes.length > 1 || repeatedMs >= (downMs * REPEATED_PART) / 2 || reportingMs >= downMs / 2;
   }
 
-  /** True if the host has kept crashing, or has been unreachable for its peers, for a total of `downMs`. */
+  /**
+   * True if the host has kept crashing for `downMs`, which is how long the masters wait for a dead host, or has been
+   * unreachable for its peers for a total of `downMs`. A single outage counts only if the host kept reporting during
+   * it.
+   */
   isFailing(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;
     if (nowMs - this.lastMs > steadyMs) return false;

@@ -44,7 +44,7 @@ export class TrackedHost {
    */
   downLatched = false;
   stopping = false;
-  /** The hosts that leaders on this host cannot reach, according to its last report. */
+  /** The hosts from which leaders on this host have not heard for `peerEvidenceMs`, according to its last report. */
   missing: ReadonlySet<Target> = new Set();
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
@@ -81,7 +81,10 @@ export class TrackedHost {
   readonly failureHistory: FailureHistory;
   /** The effective time of the host's last report. Unlike `baseMs`, it does not change when the timeout restarts. */
   reportedMs = Number.NEGATIVE_INFINITY;
-  /** Until this time the host was stopped on purpose, so being unreachable does not count against it. */
+  /**
+   * Until this time the host was absent on purpose, because of an announced stop or a maintenance. Being unreachable
+   * before then does not count against it.
+   */
   expectedFromMs = Number.NEGATIVE_INFINITY;
   /** True while the host is in maintenance. Every master knows this, whereas only the leader sets `registered`. */
   inMaintenance = false;
@@ -281,7 +284,7 @@ export class TrackedHost {
     this.#penalty = Math.max(penaltyMin, isFirst ? 1 : this.#penalty + 1);
   }
 
-  /** Describes the host's recent crashes and outages; empty if there was at most one. */
+  /** Describes the host's recent crashes and outages; empty unless it is failing or `FailureHistory.isUnsteady`. */
   recentFailuresText(nowMs: number): string {
     if (!this.fails(nowMs) && !this.failureHistory.isUnsteady(nowMs)) return "";
     const { crashes, absences, missedMs } = this.failureHistory.summary(nowMs);

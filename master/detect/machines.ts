@@ -3,6 +3,7 @@
  * counts as 1/n: running more hosts on every machine changes no decision.
  */
 
+/** Counts all hosts and the silent hosts, in units of machines. */
 export class MachineTally {
   readonly #machines = new Map<string, { hosts: number; silent: number }>();
   /** Hosts without the label, each of which counts as a machine. */

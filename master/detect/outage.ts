@@ -21,6 +21,7 @@ export interface OutageCounts {
   readonly silent: number;
 }
 
+/** How far repairs are limited: not at all, to a few at a time ("brake"), or completely ("observe"). */
 export type OutageLevel = "none" | "brake" | "observe";
 
 const BRAKE_SILENT_MIN = 2;
@@ -30,13 +31,17 @@ const MANY_HOSTS = 10;
 const OBSERVE_PART_OF_MANY = 1 / 3;
 const BACK_PART = 0.9;
 
-/** True if `silent` is so large a part of the machines that they probably share a cause. */
+/**
+ * True if so many machines are affected (`silent`) that they probably share a cause: at least half of them, or more
+ * than a third of ten or more.
+ */
 export function isLargeOutageShare({ hosts, silent }: OutageCounts): boolean {
   return (
     silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY))
   );
 }
 
+/** Decides from the number of silent machines how far repairs are limited. */
 export class OutageGuard {
   readonly #timing: DetectTiming;
   /** Number of hosts when the outage began; undefined = no outage. */

@@ -25,6 +25,7 @@ export interface LeaderClaim {
   readonly membership: Membership | undefined;
 }
 
+/** A replica that a host runs or stores, according to that host's last report. */
 export interface ReplicaObservation {
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
@@ -114,7 +115,9 @@ export class ReportStore implements ReportView {
    * simply count hosts.
    */
   readonly #crowded = new Set<ShardId>();
-  /** Leaders that have stepped down or exited. Each is kept until the next leader reports. */
+  /**
+   * Leaders that have stepped down, or that their host no longer reports. Each is kept until the next leader reports.
+   */
   readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
   #highestReplicaId = 0;
   readonly #heardMs: number;

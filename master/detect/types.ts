@@ -5,6 +5,7 @@ import type { MasterView } from "../db/index.js";
 import type { RoundTrip } from "./round-trip.js";
 
 /**
+ * The state of a host, as the failure detector sees it:
  * - Up: the host reports regularly.
  * - Restarted: it is Up, and started a moment ago.
  * - Suspect: its report is overdue, or it returned from a silence a moment ago.
@@ -98,7 +99,10 @@ export interface HostView {
   /** Taken from the host's last report; undefined if there was none. */
   readonly incarnation: Incarnation | undefined;
   readonly dataSetId: DataSetId | undefined;
-  /** True if the leaders on other hosts do not hear from this host. */
+  /**
+   * True if this host is silent, and its peers cannot reach it either: shard leaders do not hear from it, or all
+   * attempts to connect to it fail.
+   */
   readonly unreachableForPeers: boolean;
   /**
    * True if the host has connections with peers in both directions, or if no peer tries to connect (as with older

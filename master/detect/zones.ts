@@ -9,6 +9,7 @@ const HOSTS_MIN = 3;
 const OUT_PART = 0.55;
 const OTHERS_PART = 0.1;
 
+/** Tracks the failed zones, whose hosts do not count as Down until `zoneHoldMs` has passed. */
 export class ZoneGuard {
   readonly #holdMs: number;
   /** Failed zones, with the time of their failure. */

@@ -36,6 +36,7 @@ export interface EmptyMasterReplacerOptions {
   readonly deadMs: number;
 }
 
+/** One step in replacing a master that has lost its data. */
 export interface EmptyMasterStep {
   /** begin: record the replacement. cancel: delete the record. */
   readonly kind: "begin" | "cancel" | "remove" | "add";

@@ -27,6 +27,7 @@ export interface KnownMasters {
   readonly members: readonly { readonly replicaId: ReplicaId; readonly raftAddress: string; readonly role: Role }[];
 }
 
+/** Which replica of shard 0 a master process starts, and how. */
 export interface MasterStart {
   readonly replicaId: ReplicaId;
   /** initial: with the configured members. join: added to a running shard 0. restart: with existing data. */

@@ -7,6 +7,7 @@ import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
 import { type Build, FEATURE_LEVEL, newerVersionNeededMessage } from "../../shared/types/features.js";
 
+/** Keeps the versions of the other masters, and refuses connections if either side is too old for the feature level. */
 export class MasterBuilds implements PeerRules {
   readonly #levelInForce: () => number;
   readonly #builds = new Map<string, Build>();

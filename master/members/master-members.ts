@@ -100,7 +100,7 @@ export function whyMasterReplacementIsBlocked(store: Pick<Store, "view" | "linea
   return scheduler.paused ? "the scheduler is paused" : "";
 }
 
-/** On the leader: the voters that it does not hear. */
+/** On the leader: returns the voters that do not respond to it. */
 export function silentVoters({ membership, progress, replicaId }: ClusterInfo): ReplicaId[] {
   const others = [...(membership?.voters.keys() ?? [])].filter((id) => id !== replicaId);
   return others.filter((id) => !isHeard(progress.find((p) => p.replicaId === id)));
@@ -121,6 +121,7 @@ export async function promoteMasters(
   }
 }
 
+/** The addition or removal of a master. `plan` describes it for the operator. */
 export interface MasterChange {
   readonly replicaId: ReplicaId;
   /** False if nothing has to be changed. */
@@ -195,8 +196,8 @@ export async function transferToNextMaster(store: Store): Promise<ReplicaId | un
 }
 
 /**
- * If the leader itself is to be removed, it transfers its leadership and rejects with DL_ERR_NOT_LEADER. The caller
- * must then ask the new leader.
+ * Removes the master at this address from shard 0. If the leader itself is to be removed, it transfers its leadership
+ * and rejects with DL_ERR_NOT_LEADER. The caller must then ask the new leader.
  */
 export async function removeMaster(store: Store, raftAddress: string): Promise<MasterChange> {
   const change = planRemove(store, raftAddress);

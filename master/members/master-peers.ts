@@ -11,6 +11,7 @@ import type { MasterState } from "./master-members.js";
  */
 const TIMEOUT_MS = 5_000;
 
+/** The result of a call to another master: its reply, or an error. */
 export type PeerAnswer<Reply> = { readonly master: MasterState } & (
   | { readonly reply: Reply; readonly error?: undefined }
   | { readonly reply?: undefined; readonly error: unknown }

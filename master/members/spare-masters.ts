@@ -44,6 +44,7 @@ export interface SpareOptions {
   readonly deadMs: number;
 }
 
+/** One step in replacing a dead master by a spare: the addition or removal of the master at an address. */
 export interface SpareStep {
   readonly kind: "add" | "remove";
   readonly raftAddress: string;

@@ -56,6 +56,7 @@ interface StoreParts {
   readonly builds: MasterBuilds;
 }
 
+/** This master's replica of shard 0, through which it reads and changes the masters' replicated state. */
 export class Store {
   readonly #host: NodeHost;
   readonly #db: MasterDb;

@@ -26,9 +26,9 @@ const POLL_MS = 500;
  */
 const RETRY_TIMEOUTS = 10;
 /**
- * A replica that gave up its leadership for being slow avoids leading for this long, and twice as long after each
- * repetition. Otherwise, if the load of leading is what makes a replica slow, the leadership would keep rotating
- * between the replicas.
+ * A replica that gave up its leadership for being slow does not offer to take it back for this long, and twice as long
+ * after each repetition. Otherwise, if the load of leading is what makes a replica slow, the leadership would keep
+ * rotating between the replicas.
  */
 const LEADER_BACKOFF_MS = 60_000;
 const LEADER_BACKOFF_MS_MAX = 3_600_000;
@@ -73,7 +73,7 @@ export class ApplyProgressMonitor {
 
   /**
    * Checks the replicas; called on the host's tick. `steps` counts how often the engine has processed any replica.
-   * While it does not change, the host is idle and does not scan for new suspects.
+   * While it does not change, the host is idle, and scans for new replicas to check only if it is still starting.
    */
   tick(nowMs: TimeMs, steps: number): void {
     if (nowMs - this.#polledMs < POLL_MS) return;

@@ -12,8 +12,8 @@ import { releaseUnusedLogSpace } from "./disk/return-disk.js";
 import { appendDurably } from "./start.js";
 
 /**
- * Resolves to the last removed index when the change is durable. Rejects with DL_ERR_SHARD_NOT_FOUND,
- * DL_ERR_LOGDB_CORRUPT or DL_ERR_REJECTED.
+ * Compacts the log of a stopped replica, and resolves to the last removed index when the change is durable. Rejects
+ * with DL_ERR_SHARD_NOT_FOUND, DL_ERR_LOGDB_CORRUPT or DL_ERR_REJECTED.
  */
 export async function compactStopped(ports: ReplicaPorts, key: ReplicaKey): Promise<Index> {
   const { shardId, replicaId } = key;

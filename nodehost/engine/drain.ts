@@ -27,6 +27,7 @@ export interface DrainResult {
   readonly steppedDown: number;
 }
 
+/** Moves all leaderships away from this host, and keeps them away until the drain ends. */
 export class Drain {
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
   readonly #ports: DrainPorts;

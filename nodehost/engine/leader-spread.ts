@@ -10,9 +10,13 @@ import type { Replica } from "./replica.js";
 /** A host that restarted within this time and leads no shard is assumed to have lost its leaders in the restart. */
 const RESTART_WINDOW_MS = 600_000;
 
-/** Active and idle shards are spread separately, so that many idle shards do not hide a few active ones. */
+/**
+ * Whether a shard is quiesced ("idle"). The leaders of active and idle shards are spread separately, so that many idle
+ * shards do not hide a few active ones.
+ */
 export type ShardActivity = "active" | "idle";
 
+/** Tells which other hosts have restarted since a given time. */
 export interface HostRestartSource {
   restartedSince(sinceMs: TimeMs): ReadonlySet<Target>;
 }
@@ -21,6 +25,7 @@ export function shardActivityOf({ raft }: Replica): ShardActivity {
   return raft.quiesced ? "idle" : "active";
 }
 
+/** Ranks the hosts that could take over the leaderships of a draining host. */
 export class LeaderSpread {
   readonly #leaders: Record<ShardActivity, Map<Target, number>> = { active: new Map(), idle: new Map() };
   /**

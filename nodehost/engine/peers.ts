@@ -25,6 +25,7 @@ export interface PeersOptions {
   readonly applying: Pick<ApplyProgressMonitor, "onQuery" | "onAnswer">;
 }
 
+/** Runs the identity checks between this host and its peers, which detect lost or copied data directories. */
 export class Peers {
   readonly #options: PeersOptions;
   readonly #peerDataDirs: PeerDataDirs;

@@ -3,7 +3,10 @@ import { LIMITS } from "../../shared/limits.js";
 import type { RaftConfig, TunableRaftConfig } from "../raft/types.js";
 import type { FullReplicaConfig } from "./common/config.js";
 
-/** The result is written out field by field: with a spread, V8 would keep a separate object shape for each result. */
+/**
+ * Converts a replica's settings to those of its Raft core. The result is written out field by field: with a spread, V8
+ * would keep a separate object shape for each result.
+ */
 export function raftConfig(config: FullReplicaConfig, rttMs: number): RaftConfig {
   return {
     shardId: config.shardId,

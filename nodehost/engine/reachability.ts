@@ -14,6 +14,7 @@ const STOPPED_CODES: readonly string[] = ["ECONNREFUSED", "ENOTFOUND"];
 const RECENT_MS = 3_000;
 
 /**
+ * The state of the connections between this host and a peer:
  * - `connected`: messages pass in both directions.
  * - `outboundOnly`: the peer accepts this host's connection, but has never sent a message to this process. Every host
  *   answers the identity query of a starting replica, so this lasts only if the peer cannot connect back.

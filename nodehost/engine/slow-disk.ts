@@ -40,6 +40,8 @@ export interface SlowDiskReplica {
 }
 
 /**
+ * Detects that this host's log disk is slow, and transfers its leaderships to other hosts.
+ *
  * The target of a transfer must be a host with a faster disk. A host qualifies if, when the append had run for half the
  * tolerated time, it had acknowledged most of the entries that were not yet durable here. If all disks are equally
  * slow, no host is known to be faster, and the leaders stay: their heartbeats need no disk, and each transfer would

@@ -23,6 +23,7 @@ export interface ExpectedLog {
   readonly logEnd: LogEnd;
 }
 
+/** The log update that makes a replica the only member of its shard, with the membership before and after it. */
 export interface SoleMember {
   readonly before: Membership;
   readonly after: Membership;

@@ -8,9 +8,9 @@ import type { TimeMs } from "../../shared/types/ids.js";
 /** A gap of more than this many ticks between two calls of `note` counts as a stall. */
 const STALL_TICKS = 2;
 /**
- * At most this many ticks of the time between two timer ticks count towards election timeouts. A host handles all
- * messages that have arrived in each event loop iteration, so an election timeout always covers a few iterations,
- * however long each iteration takes.
+ * However much time passes between two runs of the host's tick timer, at most this many ticks count towards election
+ * timeouts. A host handles all messages that have arrived in each event loop iteration, so an election timeout always
+ * covers a few iterations, however long each iteration takes.
  */
 const ROUND_TICKS = 2;
 
@@ -23,6 +23,7 @@ export function silenceMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;
 }
 
+/** Detects periods in which this process did not run, such as a blocked event loop. */
 export class StallWatch {
   readonly #tickMs: number;
   #aliveMs: TimeMs;

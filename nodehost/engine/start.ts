@@ -56,6 +56,7 @@ interface MadeSpec extends StartSpec {
   readonly machine: StateMachineWithKind | undefined;
 }
 
+/** A replica that is ready to run, with the state that was found for it in the log. */
 export interface Started extends Prepared {
   readonly replica: Replica;
 }

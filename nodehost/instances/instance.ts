@@ -43,7 +43,7 @@ async function hostIdIn(directory: string): Promise<string | undefined> {
   return (await readIdentity(createRealFiles(), directory))?.hostId;
 }
 
-/** The options of an instance, made from those of the first one. */
+/** Derives the host options of an instance from those of the first instance. */
 export function optionsOf(options: NodeHostOptions, instance: number): NodeHostOptions {
   const { raftAddress, listenAddress, apiAddress, apiListenAddress, dataDir, walDir, hostId, labels } = options;
   if (hostId !== undefined) {

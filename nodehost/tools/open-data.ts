@@ -21,6 +21,7 @@ export interface DataOptions extends DataPlace {
   readonly checkpointStore?: CheckpointStoreFactory;
 }
 
+/** The locked data directory of a stopped host, with its log and snapshots open. */
 export interface OpenData {
   readonly env: Env;
   readonly files: Files;

@@ -39,6 +39,7 @@ export interface MembershipPlan {
   readonly hasQuorum: boolean;
 }
 
+/** Encodes a survivor as a token: a string with a checksum, which the operator copies to the other hosts. */
 export function tokenOf(survivor: Survivor, { deploymentId, shardId, crc32 }: TokenScope): string {
   const { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds } = survivor;
   const text = [replicaId, lineage, lastTerm, lastIndex, highestId, ...votingIds].join(".");

@@ -4,6 +4,7 @@
  */
 import { stringify } from "yaml";
 
+/** The settings that `drumline init` writes to drumline.yaml. */
 export interface InitFile {
   readonly deploymentId: number;
   readonly masters: readonly string[];

@@ -219,6 +219,7 @@ export const SCHEMAS = {
 export type MasterConfig = z.infer<typeof SCHEMAS.master>;
 export type NodeHostConfig = z.infer<typeof SCHEMAS.nodehost>;
 export type ServeConfig = z.infer<typeof SCHEMAS.serve>;
+/** Maps each kind of process to the type of its settings. */
 export interface Configs {
   readonly master: MasterConfig;
   readonly nodehost: NodeHostConfig;

@@ -457,9 +457,9 @@ export type HostAction =
       readonly children: readonly ChildSlots[];
     }
   /**
-   * Creates this host's replicas of the new shards of a split, from its replica of the original shard, which no longer
-   * changes. The request's shard id and `replicaId` name the first new shard, so that requests to the original shard do
-   * not wait behind this request.
+   * Creates this host's replicas of the new shards of a split, from its replica of the original shard, which is in the
+   * phase "sealed" and no longer changes. The request's shard id and `replicaId` name the first new shard, so that
+   * requests to the original shard do not wait behind this request.
    */
   | {
       readonly kind: "createChildren";

@@ -3,6 +3,7 @@ import type { ClusterInfo, NodeHostInfo } from "./control.js";
 
 export type RunningReplica = Pick<ClusterInfo, "shardId" | "replicaId" | "isLeader">;
 
+/** A host's answer to a probe of its API port: its identity, and the replicas that it runs. */
 export interface HostAnswer extends Pick<NodeHostInfo, "deploymentId" | "hostId" | "dataSetId"> {
   readonly replicas: readonly RunningReplica[];
 }

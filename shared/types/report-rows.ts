@@ -93,6 +93,7 @@ function isSteady(row: ClusterInfo, member: MemberProgress, heardMs: number): bo
   return followsClosely(row, member) && member.silentMs <= heardMs;
 }
 
+/** True if the member has acknowledged entries, lags by at most `CLOSE_ENTRIES`, and is not reported as behind. */
 export function followsClosely({ commit }: ClusterInfo, { match, behindMs }: MemberProgress): boolean {
   return match > 0 && match + CLOSE_ENTRIES >= commit && behindMs === undefined;
 }

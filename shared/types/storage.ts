@@ -25,6 +25,7 @@ export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
 /** The key of a method of the built-in on-disk state machines that verifies the checksums of all their records. */
 export const CHECK_DATA = Symbol.for("drumline.checkData");
 
+/** The optional methods with which a state machine estimates the size of its data and the cost of replaying its log. */
 export interface SizedStateMachine {
   [ESTIMATE_BYTES]?(): number;
   [REPLAY_BYTES]?(): number;

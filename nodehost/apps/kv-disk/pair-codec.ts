@@ -38,10 +38,12 @@ export interface TableMetadata extends TableTotals {
   readonly incomplete: boolean;
 }
 
+/** Converts a pair's key, a string with one character per byte, to its LMDB key. */
 export function keyOf(name: string): Buffer {
   return Buffer.from(`\u0001${name}`, "latin1");
 }
 
+/** Converts an LMDB key back to the pair's key. This is the inverse of `keyOf`. */
 export function nameOf(key: Buffer): string {
   return key.toString("latin1", 1);
 }

@@ -99,6 +99,7 @@ export function readError(file: string, error: unknown): unknown {
   return DAMAGED_PAGES.includes(code) ? corrupt(file, errorText(error)) : error;
 }
 
+/** Returns the DL_ERR_LOGDB_CORRUPT error for damage in this file. */
 export function corrupt(file: string, what: string): OpError {
   return new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: ${what}`);
 }

@@ -32,6 +32,7 @@ const MALFORMED: Result = { value: KvStatus.Malformed };
 const TOO_BIG: Result = { value: KvStatus.TooBig };
 const NOTHING = new Uint8Array(0);
 
+/** Read access to the pairs of a key-value state machine, for queries. */
 export interface KvReader {
   get(key: string): { readonly value: string } | undefined;
   readonly size: number;
@@ -40,6 +41,7 @@ export interface KvReader {
   hash(): string;
 }
 
+/** Read and write access to the pairs of a key-value state machine, for commands. */
 export interface KvPairs extends KvReader {
   /** `bytes` must be the bytes of `value`. */
   set(key: string, value: string, bytes: Uint8Array): void;

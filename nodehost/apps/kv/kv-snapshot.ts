@@ -14,6 +14,7 @@ const PAIR_HEADER_BYTES = 6;
  * Maximum number of pairs that are visited between two awaits while a snapshot is saved. That takes well below 10 ms.
  */
 export const KV_SLICE_STEPS = 1024;
+/** The size of the batches in which a snapshot is written and decoded. */
 export const KV_SLICE_BYTES = 64 * 1024;
 /**
  * Awaiting a sink that only fills a buffer does not yield to the event loop, so the option `giveWay` is awaited after
@@ -135,6 +136,7 @@ export function checkKvSnapshot(found: KvSnapshotHead, head: KvSnapshotHead): vo
   if (found.hash !== head.hash) throw new MalformedError(`kv snapshot hash is ${found.hash}, not ${head.hash}`);
 }
 
+/** The number of pairs and the state hash, as in the header of a snapshot. */
 export interface KvSnapshotHead {
   readonly count: number;
   readonly hash: string;

@@ -1,11 +1,12 @@
 /**
  * The pairs of one kv state machine with their hash, and a view for snapshots that stays constant while the pairs
- * change.
+ * change. Keys and values are strings with one byte per character, which need several times less memory than small byte
+ * arrays.
  *
  * Opening a view copies nothing. While it is open, the first change of a pair that the view has not returned yet saves
- * the old pair for the view. The view returns the unchanged pairs, then the old ones. Invariant: a view returns exactly
- * the pairs that existed when it was opened, each once. Keys and values are strings with one byte per character, which
- * need several times less memory than small byte arrays.
+ * the old pair for the view. The view returns the unchanged pairs, then the old ones.
+ *
+ * Invariant: a view returns exactly the pairs that existed when it was opened, each once.
  */
 import { assert } from "../../../shared/assert.js";
 import { SortedKeys } from "../../../shared/sorted-keys.js";
@@ -111,6 +112,7 @@ export class KvStore {
   }
 }
 
+/** A point-in-time view of a `KvStore`, from which a snapshot is written. */
 export class KvView {
   readonly count: number;
   readonly hash: string;

@@ -20,6 +20,7 @@ const LEAK_PER_MS = 0.1;
 /** A late entry counts for `peakDelayMs` for this long, plus its own delay. */
 const PEAK_MS = 2_000;
 
+/** Measures how long one replica's committed entries wait until they are applied. */
 export class ApplyDelay {
   /** Time at which the last late entry was applied. */
   lastLateMs: TimeMs = Number.NEGATIVE_INFINITY;

@@ -8,6 +8,7 @@ import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
+/** The replica whose entries an `ApplyLoop` applies, and which the loop notifies of its progress. */
 export interface ApplyOwner {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;

@@ -30,6 +30,7 @@ const SLOW_FACTOR = 4;
  * A slow replica counts as recovered after this time without a late entry, because an idle replica gives no evidence.
  */
 const SLOW_FORGET_MS = 10_000;
+/** Another voter's answer to a progress query counts as evidence for this long. */
 export const PROGRESS_ANSWER_TTL_MS = 3_000;
 
 /** Another voter's answer to a query about its progress in applying entries. */
@@ -107,8 +108,9 @@ export class ApplyDiagnosis {
   }
 
   /**
-   * True if the replica often applies late and another voter is much faster. A follower that keeps no caller waiting
-   * counts as slow only once its delay reaches `STALLED_MS`.
+   * True if the replica often applies late and another voter is much faster. The delay of a follower costs clients
+   * nothing unless it is holding back proposals, so otherwise a follower counts as slow only once its delay reaches
+   * `STALLED_MS`.
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;

@@ -35,6 +35,7 @@ function row([cause, objects, others, handover, takesEntries]: Cells): Row {
   return { cause, objects, others, handover, takesEntries };
 }
 
+/** For each shortage of disk, log or memory: which writes a replica still accepts, and whether its leadership moves. */
 // biome-ignore format: the columns are aligned
 export const SHORTAGES = {
   //                     cause     objects      others       handover  takes entries
@@ -64,6 +65,10 @@ export type Shortage = keyof typeof SHORTAGES;
 /** Which writes are accepted. `shortage` names the row of `SHORTAGES` that restricts them. */
 type Verdict = { readonly accepts: "all" } | { readonly accepts: "deletions" | "nothing"; readonly shortage: Shortage };
 
+/**
+ * The decision for one replica: which writes it accepts, whether it transfers its leadership, and whether it takes
+ * entries from a leader on another host.
+ */
 export type Answer = Verdict & Pick<Row, "handover" | "takesEntries">;
 
 const ACCEPTS_ALL: Answer = { accepts: "all", handover: "never", takesEntries: true };

@@ -40,6 +40,7 @@ const HANDOVER_PAUSE = 5;
  */
 const FIRST_ENTRY_BYTES_MAX = 4096;
 
+/** Decides which writes the replicas of this host accept while disk, log or memory is short. */
 export class Capacity {
   readonly heap: HeapMonitor;
   readonly copies: SnapshotSpaceGuard;
@@ -174,7 +175,8 @@ export class Capacity {
 
   /**
    * Returns the error for a write that `answer` does not accept. If the disk is the cause, a leader also starts to
-   * transfer its leadership to a voter with free space.
+   * transfer its leadership to a voter with free space. While deletions are accepted, `HANDOVER_PAUSE` limits how often
+   * it tries.
    */
   #refuse(replica: HostedReplica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;

@@ -1,6 +1,6 @@
 /**
- * Keeps snapshot transfers to new replicas from filling the disk. The masters plan with estimates, and hosts may share
- * a disk, so the receiver checks again with every chunk.
+ * Keeps snapshot transfers to the new replicas that the masters create from filling the disk. The masters plan with
+ * estimates, and hosts may share a disk, so the receiver checks again with every chunk.
  *
  * Invariant: a replica whose snapshot does not fit is abandoned only if it has acknowledged nothing. It then cannot
  * have been promoted, so no quorum needs it.
@@ -39,8 +39,9 @@ export class SnapshotSpaceGuard {
   }
 
   /**
-   * Passes on the chunks of an incoming snapshot, and throws DL_ERR_DISK_FULL as soon as the rest will not fit on the
-   * disk. `sizeBytes` is the size of the snapshot, or 0 if unknown.
+   * Passes on the chunks of an incoming snapshot. For a replica that the masters manage and whose log is empty, throws
+   * DL_ERR_DISK_FULL as soon as the rest will not fit on the disk. `sizeBytes` is the size of the snapshot, or 0 if
+   * unknown.
    */
   async *checked(
     replica: HostedReplica,

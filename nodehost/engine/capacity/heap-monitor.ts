@@ -183,8 +183,8 @@ export class HeapMonitor {
   // Writes.
 
   /**
-   * Returns a host with a full heap that stores this shard's data, if there is one. Always undefined for a state
-   * machine that does not report its memory use, because it cannot tell what its commands do.
+   * Returns the host of a member with data whose heap or memory is full, if there is one. Always undefined for a state
+   * machine that does not report its memory use, because Drumline cannot tell whether its commands add data.
    */
   fullOf(replica: HostedReplica): FullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;

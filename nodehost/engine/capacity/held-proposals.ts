@@ -32,6 +32,7 @@ type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReas
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
+/** The queue of one replica's proposals that wait for memory, or for a busy log. */
 export class DelayedProposals {
   readonly #submit: Submit;
   readonly #wait: QueueLoadShedder;

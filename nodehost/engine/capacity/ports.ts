@@ -8,7 +8,7 @@ import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 
-/** See `Replica` in replica.ts for the meaning of each field. */
+/** The part of a replica that the capacity checks need. See `Replica` in replica.ts for the meaning of each field. */
 export interface HostedReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -29,6 +29,7 @@ export interface HostedReplica {
   ready(): void;
 }
 
+/** The parts of the engine that `Capacity` and its monitors use. */
 export interface CapacityParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
   readonly replicas: ReadonlyMap<ShardId, HostedReplica>;
   readonly handovers: { begin(replica: HostedReplica): void };

@@ -15,6 +15,7 @@ import type { HostedReplica } from "./ports.js";
  */
 const COUNTED_BYTES_MIN = 4 * 1024;
 
+/** Supplies the limit of a `WriteBudget`, and is told when writes end. `HeapMonitor` implements it. */
 export interface BudgetSource {
   /** The host's current limit for the size of writes in flight. At 0, all writes must wait. */
   readonly writeBytesMax: number;

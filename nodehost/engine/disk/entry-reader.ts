@@ -13,6 +13,7 @@ import type { LogReader } from "../../raft/types.js";
 
 const KEPT_READS = 4;
 
+/** The callbacks through which an `AsyncLogReader` reports that a read has finished or failed. */
 export interface ReaderOwner {
   /** Entries that were "pending" can be requested again. */
   entriesFetched(): void;

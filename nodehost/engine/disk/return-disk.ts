@@ -4,6 +4,7 @@ import type { Index } from "../../../shared/types/ids.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
+/** The replica for which a log compaction was requested. */
 export interface CompactionRequest extends ReplicaKey {
   /** Index of the first entry in the log. */
   readonly first: Index;

@@ -11,6 +11,7 @@ import type { IdentityCheckedReplica } from "./identity-check.js";
 const RETRY_MS = 200;
 const NONCE_BOUND = 2 ** 48;
 
+/** A request to find out whether the host of a future member is running. */
 export interface HostProbe {
   readonly asker: Pick<IdentityCheckedReplica, "shardId" | "replicaId" | "raft">;
   readonly replicaId: ReplicaId;

@@ -22,6 +22,7 @@ import type { ReplicaPorts } from "../common/ports.js";
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
+/** The part of a replica on this host that `PeerDataDirs` needs. */
 export interface LocalReplicaView {
   readonly replicaId: ReplicaId;
   readonly raft: { readonly membership: Pick<Membership, "lineage" | "removed"> };

@@ -17,6 +17,7 @@ export const FENCE_CODES: Readonly<Record<FenceReason, ErrorCode>> = {
   superseded: "DL_ERR_REPLICA_SUPERSEDED",
 };
 
+/** Fences a replica that leaves its shard, after a grace period if it has applied its own removal. */
 export class RemovalGrace {
   readonly #key: ReplicaKey;
   readonly #ports: Pick<ReplicaPorts, "wal" | "env">;

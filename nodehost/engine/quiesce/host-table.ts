@@ -12,6 +12,7 @@ import type { RaftCore } from "../../raft/types.js";
 import type { Hello } from "../../transport/port.js";
 import { QuiescedShardSet } from "./quiesced-shards.js";
 
+/** An empty membership, which `HostWatch` uses for a replica that does not take part in its shard. */
 export const NO_MEMBERS = emptyMembership();
 
 /** The part of a replica that `HostWatch` needs to monitor hosts on its behalf while it is quiesced. */
@@ -61,6 +62,10 @@ export interface MemberTarget {
   readonly left: Set<WatchedReplica>;
 }
 
+/**
+ * Another host that has members of this host's shards: when it was last heard, and the quiesced shards that the two
+ * hosts share.
+ */
 export class KnownHost {
   readonly hostId: HostId;
   readonly address: string;

@@ -16,6 +16,7 @@ function fold(value: number): number {
   return (value ^ (value / 0x100000000)) | 0;
 }
 
+/** Returns the group of a shard in the digest of quiesced shards, from 0 to `PULSE_GROUPS` − 1. */
 export function digestGroupOf(shardId: ShardId): number {
   return mix32(fold(shardId)) & (PULSE_GROUPS - 1);
 }

@@ -17,6 +17,7 @@ interface OpenPromotion {
   begun: boolean;
 }
 
+/** The pending leadership transfer and promotions of one replica. */
 export class LeaderRequests {
   readonly #shardId: ShardId;
   readonly #logger: Logger;

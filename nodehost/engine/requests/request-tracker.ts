@@ -37,6 +37,7 @@ import { WaitingProposals } from "./waiting-proposals.js";
  */
 const CHECKS_PER_ELECTION_TIMEOUT = 10;
 
+/** The part of a replica that its `RequestTracker` needs. */
 export interface RequestOwner {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -69,6 +70,7 @@ export interface RequestCounts {
   readonly freshMs: TimeMs;
 }
 
+/** The counters of a replica that has not had any request yet. */
 export const NO_REQUESTS: RequestCounts = {
   nextSequence: 1,
   droppedProposals: 0,

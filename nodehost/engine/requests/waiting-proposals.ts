@@ -19,6 +19,7 @@ export interface WaitingProposal {
   count: number;
 }
 
+/** The proposals of one replica that wait for the end of a leadership transfer. */
 export class WaitingProposals {
   readonly #waiting = new Map<RequestState, WaitingProposal>();
   #count = 0;

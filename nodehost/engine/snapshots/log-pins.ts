@@ -22,6 +22,7 @@ interface Pin {
   round?: { readonly last: Index; readonly beganMs: TimeMs };
 }
 
+/** What `LogPins` needs from the replica that sends the snapshots. */
 export interface PinOwner {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
@@ -30,6 +31,7 @@ export interface PinOwner {
   onBehind(to: ReplicaId, why: string): void;
 }
 
+/** Tracks, for each receiver of a snapshot, the index after which compaction must keep the log's entries. */
 export class LogPins {
   readonly #owner: PinOwner;
   readonly #pins = new Map<ReplicaId, Pin>();

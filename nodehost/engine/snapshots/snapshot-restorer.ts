@@ -5,12 +5,14 @@
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 
+/** The callbacks through which a `Restorer` reports the result of restoring a snapshot. */
 export interface RestoreOwner {
   /** The state machine has the state of `meta`. Not called if a newer snapshot is waiting. */
   onRestored(meta: SnapshotMeta): void;
   onFailed(error: unknown): void;
 }
 
+/** Restores the snapshots that a replica receives into its state machine, one at a time. */
 export class Restorer {
   readonly #rsm: ReplicaStateMachine;
   readonly #owner: RestoreOwner;

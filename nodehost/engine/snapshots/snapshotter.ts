@@ -47,8 +47,8 @@ export class Snapshotter {
   /** The value of `#replayBytes` at which `#isLogLong` next compares the size of the log with the size of the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
-   * Set by the first log query (requests/log-query.ts). A reader's lag is a number of entries, so snapshots and
-   * compaction then ignore the log's size in bytes.
+   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). A reader's lag is a number
+   * of entries, so snapshots and compaction then ignore the log's size in bytes.
    */
   hasLogReader = false;
   /** Index of the last snapshot from a leader that was refused because the disk had no space for it. */
