@@ -1,10 +1,11 @@
 /**
  * Derives one agreed time from the clocks of several hosts. The masters use it, and so do the voters of a shard. Each
- * machine has one vote, and the agreed time is the median of the votes. With an even number of votes, the earlier of
- * the two middle clocks counts. So the result is a time that a majority of the machines have reached, and a minority
- * cannot move it forward.
+ * machine has one vote, and the agreed time is the median of the votes. A machine with several hosts votes with the
+ * median of their clocks. With an even number of clocks, the earlier of the two middle clocks counts. So the result is
+ * a time that a majority of the machines have reached, and a minority cannot move it forward.
  */
 
+/** The clock of one host, as an input to the agreed time. */
 export interface ClockVote {
   /** The name of the server on which the host runs; see `machineOf` in input/host-port.ts. */
   readonly machine: string;
@@ -18,7 +19,10 @@ export interface ClockVote {
 /** The range in which the median must lie, whatever the clocks of the machines that have not reported show. */
 export interface ClockRange {
   readonly machines: number;
-  /** The latest time that a majority of the machines have reached. -Infinity unless the offsets of a majority are known. */
+  /**
+   * The latest time that a majority of the machines have reached. It is -Infinity unless the offsets of a majority are
+   * known.
+   */
   readonly fromMs: number;
   /** The upper end of the range. It equals `fromMs` if all machines have reported, and can be Infinity otherwise. */
   readonly toMs: number;

@@ -39,7 +39,7 @@ export const LIMITS = {
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
-  /** Entries are relocated only if no compaction has shrunk the oldest segment for this long. */
+  /** Relocation normally waits until no compaction has shrunk the oldest segment for this long. */
   logRelocatePatienceMs: 2_000,
   /**
    * If needed entries fill more segments than this, the largest logs are compacted even if members still need them to
@@ -60,7 +60,8 @@ export const LIMITS = {
   logSegmentsBusy: 15,
   /**
    * Upper bounds of the two parts of a host's disk reserve. The first is the free space below which objects may only
-   * delete data. The second is the size of a reserve file, whose space the host releases at that point.
+   * delete data. The second is the size of a reserve file, which the host shrinks step by step when the disk is full
+   * (nodehost/datadir/disk-reserve.ts).
    */
   diskReserveFreeBytesMax: 64 * 1024 * 1024,
   diskReserveFileBytesMax: 4 * 1024 * 1024,
@@ -251,7 +252,10 @@ export const LIMITS = {
   objectCommandMs: 10_000,
   /** If a write to the log takes longer, the host stops. */
   walWriteDeadlineMs: 10_000,
-  /** Time that a host may spend applying entries in one pass over its replicas, before it yields to the event loop. */
+  /**
+   * Time that each replica may spend applying entries in one turn (one pass of the host over its ready replicas). The
+   * remaining entries wait for a later turn, so that the event loop can continue.
+   */
   applyBudgetMs: 2,
   /** If one update of a state machine takes longer, the host logs a warning. */
   slowMachineMs: 10_000,
@@ -266,8 +270,8 @@ export const LIMITS = {
   /** Larger NATS messages are split. */
   busPayloadBytesMax: 900 * 1024,
   /**
-   * A host records on disk the latest log sequence number that each peer has acknowledged. The record may be this much
-   * out of date.
+   * A host records on disk the latest log sequence number that each peer has acknowledged. The record may be out of
+   * date by up to this time.
    */
   peerSequenceLagMs: 1_000,
   /** Interval at which a writing host tells the hosts of all other members how far its log is durable. */

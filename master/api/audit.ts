@@ -7,6 +7,7 @@ const BY_MAX = 100;
 /** Excludes line breaks and control characters, because the text is shown in tables and logs. */
 const PRINTABLE = /^[^\p{Cc}\p{Cf}]*$/u;
 
+/** The fields of an admin request that say why it was made, and by whom. */
 export interface Audit {
   readonly reason: string;
   readonly by: string;

@@ -31,6 +31,7 @@ const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 const TICKS_MAX = 10_000;
 const ENTRIES_MAX = 2 ** 40;
 
+/** What `createShards` needs besides the request. */
 export interface CreateContext {
   readonly env: Env;
   readonly master: Master;

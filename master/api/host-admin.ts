@@ -20,6 +20,7 @@ const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
 const LINES_MAX = 50;
 
+/** What the handler of an admin request gets: the leading master, and its view of the deployment. */
 export interface AdminContext {
   readonly env: Env;
   readonly master: Master;

@@ -1,6 +1,6 @@
 /**
- * Calls for keyspaces: create, list, change, delete. Creating one only records it; the planner then creates the shards, so that
- * an interrupted call leaves nothing to clean up.
+ * Calls for keyspaces: create, list, change, delete. Creating a keyspace only records it; the planner then creates the
+ * shards, so that an interrupted call leaves nothing to clean up.
  */
 
 import { builtinApps } from "../../nodehost/apps/index.js";
@@ -289,7 +289,8 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
 
 /**
  * Throws DL_ERR_REJECTED if the shard must not be deleted: it serves a range of a keyspace's hash slots, or it was
- * retired by a split and still forwards calls.
+ * retired by a split and still forwards calls. A retired shard may be deleted if it is unavailable, or if its split has
+ * ended and belongs to no keyspace.
  */
 export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
   const split = findRetiringSplit(db, shardId);

@@ -6,8 +6,9 @@ import type { MasterView } from "../db/index.js";
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 
 /**
- * Returns a line of explanation for each keyspace that contains some of these shards. `consistent` names the keyspaces
- * whose shards the backup saved at the same point in time.
+ * Explains what happens to messages when these shards return to an earlier state. Returns one line for each keyspace
+ * that contains some of the shards and may have messages between its shards. `consistent` names the keyspaces whose
+ * shards the backup saved at the same point in time.
  */
 export function describeMessageRisks(
   db: Pick<MasterView, "keyspaces" | "shards">,

@@ -50,6 +50,7 @@ interface HoldRequest extends Audit {
   readonly durationMs: number;
 }
 
+/** Suspends the masters' automatic changes to a shard for `durationMs`. A duration of 0 ends the hold. */
 export async function holdShard({ env, master }: AdminContext, request: HoldRequest) {
   const { shardId, durationMs } = request;
   checkHold("duration_ms", durationMs);
@@ -60,6 +61,7 @@ export async function holdShard({ env, master }: AdminContext, request: HoldRequ
   return { holdUntilMs: untilMs };
 }
 
+/** Pauses or resumes the scheduler. */
 export async function setScheduler(
   { env, master }: AdminContext,
   request: Audit & { readonly paused: boolean },
@@ -221,6 +223,7 @@ interface ScrubRequest extends Audit {
   readonly progressOnly: boolean;
 }
 
+/** Starts a scrub unless `progressOnly` is set, and returns the progress of the scrub. */
 export function scrub({ master }: AdminContext, request: ScrubRequest) {
   if (!request.progressOnly) master.scrubber.begin(request.shardIds, auditText(request));
   return scrubProgress(master);

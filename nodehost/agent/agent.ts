@@ -26,7 +26,10 @@ export interface AgentOptions {
   readonly onAnswered?: () => void;
 }
 
-/** Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval. */
+/**
+ * Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval after
+ * the last `poke`. It also applies while the host is connecting to a new peer.
+ */
 const STARTING_MS = 200;
 /**
  * The polling interval for snapshot transfers that this host sends or receives, and the most transfers that it polls.

@@ -8,6 +8,7 @@ import { deriveControlTiming } from "../../shared/config/timing.js";
 const DEFAULT_REPORT_INTERVAL_MS = 3_000;
 const DEFAULT_PEER_SILENCE_MS = 60_000;
 
+/** A host's current report interval, and the time after which it considers a peer silent. */
 export class ReportTiming {
   readonly #own: { readonly reportIntervalMs: number; readonly peerSilenceMs: number };
   reportIntervalMs: number;

@@ -22,6 +22,9 @@ const REMEMBERED_RESULTS = 4096;
 const STEP = { timeoutMs: 5_000 };
 const FILE = "fence.json";
 
+/**
+ * The lineage and term of a master. A host stores the highest pair, in order to refuse requests of outdated masters.
+ */
 export interface MasterFence {
   readonly lineage: number;
   readonly term: number;

@@ -38,11 +38,12 @@ const NOTICEABLE = {
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
 /**
- * The masters place replicas by heap use. A change is noticeable if it exceeds both of these fractions: of the shard's
- * heap use, and of the heap limit.
+ * The masters place replicas by heap use. A change is noticeable if it exceeds both the fraction `ofShard` of the
+ * shard's last reported heap use, and the fraction `ofLimit` of the heap limit.
  */
 const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 
+/** The parts of a replica from which its load and size are measured. */
 export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
   readonly raft: Pick<Replica["raft"], "role" | "commit">;
   readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk" | "machine">;
@@ -74,6 +75,7 @@ export interface ShardLoadOptions {
   readonly heap: { readonly limitBytes: number; bytesOf(shardId: ShardId): number };
 }
 
+/** Measures the load and size of the shards on this host, and keeps the values for its reports. */
 export class ShardLoads {
   readonly #options: ShardLoadOptions;
   #metered: ReadonlyMap<ShardId, Metered> = new Map();

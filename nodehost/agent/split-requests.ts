@@ -36,8 +36,8 @@ export async function runSplitPhaseRequest(
   const { splitId } = action;
   if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
   if (action.kind === "freeze") await untilNoBacklog(on, shardId);
-  // Freeze before a "retire" too: a parent that was recovered from a lost quorum after the split was published may have
-  // lost its freeze.
+  // Freeze before a "retire" too: an original shard (the parent) that was recovered from a lost quorum after the split
+  // was published may have lost its freeze.
   await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
   await untilSealed(on, shardId, splitId);
   if (action.kind !== "retire") return;

@@ -30,8 +30,8 @@ export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
 }
 
 /**
- * Records that a member answered a vote or pre-vote request, whether it granted or refused. A diagnosis can then tell
- * which members the election is not waiting for.
+ * Records that a member answered a vote or pre-vote request, whether it granted or refused. This is only for diagnosis:
+ * a member that has answered is reachable, so the election is not waiting for that member.
  */
 export function recordVoteResponse(s: RaftState, { type, from }: Message): void {
   if (type !== MessageType.PreVoteResp && type !== MessageType.VoteResp) return;
@@ -43,8 +43,8 @@ export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }:
 }
 
 /**
- * Records it as the `blockedReason` if the leader takes this replica for a witness although it has data, or the
- * reverse. In both cases this replica rejects the leader's entries and snapshots as malformed.
+ * Sets `blockedReason` if the leader takes this replica for a witness although it has data, or the reverse. In both
+ * cases this replica rejects the leader's entries and snapshots as malformed.
  */
 export function recordWitnessMismatch(s: RaftState, m: Message): void {
   if (m.to !== s.id || m.shardId !== s.shardId || m.from === s.id) return;

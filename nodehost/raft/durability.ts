@@ -37,6 +37,7 @@ export function takeUpdate(s: RaftState): RaftUpdate | undefined {
   return { hardState, snapshot: { meta, reset: true }, blocks, sequence };
 }
 
+/** Handles the confirmation of the log store that all updates up to `sequence` are durable. */
 export function persisted(s: RaftState, sequence: number): void {
   const write = s.log.persisted(sequence);
   if (write === undefined) return;

@@ -31,8 +31,9 @@ import type { RaftState } from "./state.js";
 import { expectSuccessor } from "./transfer.js";
 
 /**
- * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. If this replica has granted the
- * leader a read lease (lease.ts), it must not vote even for itself, and waits another election timeout instead.
+ * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. While a read lease that this replica
+ * granted to a leader may still be valid (lease.ts), the replica must not vote even for itself, and waits another
+ * election timeout instead.
  */
 export function startElection(s: RaftState): void {
   if (isBoundByLease(s)) {

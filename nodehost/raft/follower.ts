@@ -37,8 +37,8 @@ export function handleHeartbeat(s: RaftState, m: HeartbeatMessage): void {
   s.log.commitTo(Math.min(m.commit, s.verified));
   sendHeartbeatResp(s, m.from, m.round);
   reportMemory(s);
-  // After a restart, this replica knows less of its log to match the leader's than the leader assumes. Acknowledging
-  // the lower index makes the leader send a Replicate, whose consistency check raises `verified` again.
+  // After a restart, `verified` can be lower than the match index that the leader has recorded for this replica.
+  // Acknowledging the lower index makes the leader send a Replicate, whose consistency check raises `verified` again.
   if (m.commit > s.verified) sendAck(s, Math.min(s.log.durable, s.verified));
 }
 

@@ -35,6 +35,7 @@ export function setMembership(s: RaftState, membership: Membership): void {
   if (!wasVoter && s.isVoter) resetElectionTimer(s);
 }
 
+/** Recomputes `isVoter` and `voterIds` from the current membership. */
 export function deriveFromMembership(s: RaftState): void {
   const { membership } = s;
   s.isVoter = membership.voters.has(s.id);

@@ -31,8 +31,8 @@ export function isMemoryLimited(s: RaftState): boolean {
 }
 
 /**
- * Reports the size of this replica's in-memory log to the leader while it is close to the limit, and once more after it
- * has dropped.
+ * Reports the size of this replica's in-memory log to the leader while it is close to the limit, and once more when the
+ * size is no longer close to the limit.
  */
 export function reportMemory(s: RaftState): void {
   const { maxInMemLogBytes: max } = s.config;

@@ -53,6 +53,7 @@ class Inflight {
   }
 }
 
+/** The leader's record of the replication to one peer. */
 export class Progress {
   readonly id: ReplicaId;
   /** True for a witness, which gets entries without their data. The value never changes for a member. */

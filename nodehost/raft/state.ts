@@ -66,8 +66,8 @@ export interface Promotion {
   roundEnd: Index;
   roundSinceMs: TimeMs;
   /**
-   * The number of consecutive catch-up rounds that the member finished in time (see `advancePromotion` in
-   * promotion.ts).
+   * The number of consecutive catch-up rounds that the member finished in time and with a small lag (see
+   * `advancePromotion` in promotion.ts).
    */
   goodRounds: number;
   /** Log index of the membership change that promotes the member; 0 until it is appended. */
@@ -254,8 +254,8 @@ export class RaftState {
     this.crc32 = deps.crc32;
     this.nowMs = deps.nowMs;
     this.leaderlessSinceMs = deps.nowMs;
-    // Granted read leases are not stored on disk. After a restart, assume that this replica granted a lease just
-    // before, and do not vote for one election timeout.
+    // Granted read leases are not stored on disk. After a restart with lease reads enabled, assume that this replica
+    // granted a lease just before, and do not vote for one election timeout.
     this.promisedUntilMs = this.nowMs + (config.leaseRead === undefined ? 0 : config.electionTimeoutMs);
     this.term = start.hardState.term;
     this.vote = start.hardState.vote;
@@ -285,6 +285,7 @@ export class RaftState {
   }
 }
 
+/** Creates the log of a starting replica from its recovered state. */
 export function logAtStart({ config, start }: RaftDeps): RaftLog {
   return new RaftLog({
     first: start.first,

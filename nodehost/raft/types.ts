@@ -18,7 +18,10 @@ export interface PromotionPolicy {
    * replicates everything that the leader's log contained when the round began.
    */
   readonly maxLagEntries: number;
-  /** Number of consecutive catch-up rounds that the member must finish in time before it is promoted. */
+  /**
+   * Number of consecutive catch-up rounds that the member must finish within an election timeout each, and within
+   * `maxLagEntries`, before it is promoted.
+   */
   readonly rounds: number;
   /** The leader abandons the promotion after this time. */
   readonly timeoutMs: number;
@@ -132,8 +135,8 @@ export interface RaftDeps {
   readonly crc32: Crc32;
   readonly nowMs: TimeMs;
   /**
-   * Total time during which this process could not read its messages. It never decreases; see `excuse` in timers.ts.
-   * Default: 0.
+   * Total time during which this process could not read its messages. It never decreases; see
+   * `extendTimeoutsAfterStall` in timers.ts. Default: 0.
    */
   readonly lostMs?: () => number;
 }
@@ -152,6 +155,7 @@ export interface RaftUpdate {
   readonly sequence: number;
 }
 
+/** The answer to a ReadIndex request of this replica. */
 export interface ReadState {
   readonly key: RequestKey;
   /** The read can be answered from local state once this index is applied. */
@@ -215,13 +219,14 @@ export interface PromotionResult {
 export interface PromotionStatus {
   readonly replicaId: ReplicaId;
   readonly state: "catchingUp" | "appended" | "gaveUp";
-  /** The number of consecutive catch-up rounds that the member has finished in time so far. */
+  /** The number of consecutive catch-up rounds that the member has finished in time and with a small lag so far. */
   readonly goodRounds: number;
   readonly lagEntries: number;
   readonly deadlineMs: TimeMs;
   readonly policy: PromotionPolicy;
 }
 
+/** Everything that the caller must do after the inputs since the last `takeOutput`; see `RaftCore` for the order. */
 export interface Output {
   readonly update: RaftUpdate | undefined;
   readonly messages: readonly Message[];

@@ -25,6 +25,7 @@ export interface PublishCommand {
   readonly payload: Uint8Array;
 }
 
+/** Receives the NATS commands that `CommandParser` has parsed. */
 export interface CommandSink {
   connect(options: string): void;
   ping(): void;

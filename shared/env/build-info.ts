@@ -2,6 +2,7 @@
 import { FEATURE_LEVEL } from "../types/features.js";
 import type { Metrics } from "./env.js";
 
+/** Publishes the version and the highest feature level of this process as the metric `drumline_build_info`. */
 export function setBuildInfo(metrics: Metrics, version: string): void {
   const labels = { version, level: String(FEATURE_LEVEL) };
   metrics

@@ -49,7 +49,10 @@ export function createFallbackLogger(
   return withFields({});
 }
 
-/** Escapes control characters, because callers choose keys and may choose error messages. */
+/**
+ * Escapes control characters, because callers choose keys and may choose error messages, and must not be able to
+ * control the terminal through them.
+ */
 function printable(line: string): string {
   return line.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }

@@ -20,6 +20,7 @@ export interface ChildListener {
   exited(exit: ChildExit): void;
 }
 
+/** The parent's handle for the process of one instance. */
 export interface Child {
   send(message: ToInstance): void;
   /** Closes the IPC channel, which asks the process to shut down gracefully. */

@@ -31,6 +31,7 @@ interface Failure {
   readonly cause?: string;
 }
 
+/** Converts an error to a plain object that can be sent to the parent over IPC. */
 export function packFailure(error: unknown): Failure {
   const cause = error instanceof Error && error.cause instanceof Error ? { cause: error.cause.message } : {};
   return { code: isOpError(error) ? error.code : "", message: errorText(error), ...cause };

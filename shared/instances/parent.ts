@@ -2,6 +2,7 @@
 import { OpError } from "../errors.js";
 import { type FromInstance, packFailure, parseToInstance, type StartMessage } from "./messages.js";
 
+/** An instance's connection to its parent process, together with the parent's start message. */
 export interface Parent extends StartMessage {
   /** The numbers of the instances on this machine that are not ready. */
   readonly notReady: readonly number[];

@@ -38,8 +38,9 @@ export function instanceAddress(address: string, instance: number): string {
 }
 
 /**
- * Returns the labels of an instance. All instances get the same label `machine`, because they fail together. From
- * instance 2 on, the instance number is appended to the label `name`, because a name must identify one host.
+ * Returns the labels of an instance. If `machine` is given, all instances get it as the default for their label
+ * `machine`, because they fail together. From instance 2 on, the instance number is appended to the label `name`,
+ * because a name must identify one host.
  */
 export function instanceLabels(
   labels: Readonly<Record<string, string>> | undefined,
@@ -90,8 +91,8 @@ export async function checkNoInstanceDropped(directory: string, count: number, r
 }
 
 /**
- * Like `instancesForCores`, but at most one instance for each 512 MiB. A container without a CPU limit sees all the cores of
- * its node, however little memory it has.
+ * Like `instancesForCores`, but limited to about one instance for each 512 MiB of memory. A container without a CPU
+ * limit sees all the cores of its node, however little memory it has.
  */
 export function instancesForMachine(cores = availableParallelism(), memoryBytes = memoryLimitBytes()): number {
   return Math.max(1, Math.min(instancesForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));

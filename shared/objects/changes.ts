@@ -8,7 +8,10 @@ import type { RowKey } from "./order.js";
 
 /** Where `changes` begins, what it delivers, and when it ends. */
 export interface ChangesOptions<Type extends ObjectDefinition | string = ObjectDefinition | string> {
-  /** The `cursor` of the last batch that the reader has applied. Default: it begins with every existing object and row. */
+  /**
+   * The `cursor` of the last batch that the reader has applied. Default: the feed begins with every existing object and
+   * row.
+   */
   readonly after?: string | undefined;
   /** Definitions or names of the types to deliver. Default: all types. */
   readonly types?: readonly Type[] | undefined;
@@ -99,6 +102,7 @@ export interface ChangesRequest extends BacklogRequest {
   readonly asRecords: boolean;
 }
 
+/** A shard's answer to a `ChangesRequest`: the next changes, and the position from which to continue. */
 export interface ChangesPage<Change> extends BacklogAnswer {
   readonly changes: readonly Change[];
   readonly position: Uint8Array;

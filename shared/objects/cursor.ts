@@ -27,6 +27,7 @@ export interface FollowPosition {
 
 export const FOLLOW_OPTIONS: readonly string[] = ["after", "last", "untilRemoved", "signal"];
 
+/** Formats the cursor of the row with this key. `born` identifies the collection; see `FollowPosition`. */
 export function cursorOf(born: number, key: number): string {
   return `${born}-${key}`;
 }

@@ -384,7 +384,10 @@ export function checkKey(key: unknown): asserts key is string {
   throw invalid(`key ${start} has half of a surrogate pair: cut strings only between whole characters`);
 }
 
-/** True for a definition made by `defineObject`, including that of another copy of this package. */
+/**
+ * True for a definition made by `defineObject`. It checks only the shape of the value, so it also accepts a definition
+ * from another copy of this package.
+ */
 export function isObjectDefinition(value: unknown): value is ObjectDefinition {
   if (!isPlain(value)) return false;
   const { name, initial, commands, queries } = value;

@@ -11,6 +11,7 @@ import { invalid } from "../input/arguments.js";
  * multiple of it.
  */
 export const FEED_PAGE_BYTES = 512 * 1024;
+/** The highest multiple of `FEED_PAGE_BYTES` that a reader may ask for. */
 export const FEED_PAGE_SCALE_MAX = 6;
 
 /** An item of the change log whose values the reader still needs. Only hosts interpret `kind`, `name` and `keys`. */
@@ -35,6 +36,7 @@ export interface BacklogPart {
   readonly end: number;
 }
 
+/** The fields of a request for changes with which a reader scans and fetches its backlog. */
 export interface BacklogRequest {
   /** Asks for the change log's items from this offset on, without their values. */
   readonly scanFrom?: number | undefined;
@@ -44,11 +46,13 @@ export interface BacklogRequest {
   readonly scale?: number | undefined;
 }
 
+/** A range of offsets in a shard's change log. */
 export interface LogRange {
   readonly from: number;
   readonly to: number;
 }
 
+/** The fields of a page of changes that concern the reader's backlog. */
 export interface BacklogAnswer {
   /** The part of the log that did not fit into the page. Absent while a backlog has items left. */
   readonly unread?: LogRange;

@@ -80,7 +80,7 @@ export interface CollectionTail {
 
 /**
  * The users for whom a web server follows a collection with one shared stream. They are grouped by the `stamp` (see
- * Tail) of the state on which they were last authorized. The key "" means no stamp.
+ * `CollectionTail`) of the state on which they were last authorized. The key "" means no stamp.
  */
 export type UsersByStamp = ReadonlyMap<string, readonly string[]>;
 
@@ -103,6 +103,7 @@ export interface PageRequest extends FollowedCollection {
   readonly namesReaders?: true;
 }
 
+/** A shard's answer to a `PageRequest`: some rows, and the current end of the collection. */
 export interface FollowedPage extends CollectionTail {
   /** The users in the request's `readers` whom `authorize` has refused, and who must not get this page. */
   readonly refused?: readonly string[];
@@ -112,6 +113,7 @@ export interface FollowedPage extends CollectionTail {
   readonly upTo: number;
 }
 
+/** Sends the requests of `follow` to the hosts. */
 export interface FollowTransport {
   page(request: PageRequest, signal: AbortSignal): Promise<FollowedPage>;
   /** Watches a query, and yields its answers until the signal aborts. */

@@ -28,6 +28,7 @@ export interface HandleTransport {
  */
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
+/** Creates the handle of the object with this type and key. Throws DL_ERR_INVALID_ARGUMENT for an invalid key. */
 export function handleOf<Definition extends ObjectDefinition>(
   type: string,
   key: string,

@@ -134,7 +134,10 @@ export type CollectionSizes = readonly (readonly [name: string, size: number])[]
 
 /** The name under which `CollectionSizes` lists the number of unfinished effects. No collection can have this name. */
 export const EFFECT_COUNT_KEY = "";
-/** The name under which `CollectionSizes` lists the number of replies that the object awaits. */
+/**
+ * The name under which `CollectionSizes` lists the number of replies that the object awaits. No collection can have
+ * this name.
+ */
 export const REPLY_COUNT_KEY = "\0";
 
 /** A record as it is sent to or from a shard. */
@@ -165,6 +168,7 @@ export function sizeOfRowsAndTimers({ collections = [], timers = [] }: EncodedRe
   );
 }
 
+/** The argument of the operation `export`: a request for the objects of one type whose keys follow `after`. */
 export interface ExportPage {
   readonly type: string;
   readonly after: string | undefined;
@@ -185,6 +189,7 @@ export interface ExportPage {
   readonly bytes?: number;
 }
 
+/** The highest multiple of `EXPORT_PAGE_LIMITS` that a client may request for one page of an export. */
 export const EXPORT_PAGES_MAX = 8;
 
 /** A change of the feed as a shard sends it. The optional fields are present only with `asRecords`. */
@@ -203,7 +208,10 @@ export type EncodedChange =
         }[];
       });
 
-/** An alarm, message, timer or effect whose last run has thrown an error, and that will be retried. */
+/**
+ * An alarm, message, timer or effect whose last run has thrown an error. It is retried, except as `isStopped`,
+ * `awaitsVersion` and `givenUp` describe.
+ */
 export interface FailingTask {
   /** Name of the object's type. */
   readonly type: string;
@@ -508,6 +516,7 @@ export interface TaskSelection {
   readonly name?: string | undefined;
 }
 
+/** The argument of the operation `amend`: an operator's request to retry or drop tasks, or to remove objects. */
 export interface TaskRepair extends TaskSelection {
   /**
    * `drop` removes failing tasks. `dropAll` also removes unfinished messages and effects. `dropGivenUp` removes only
@@ -536,6 +545,7 @@ export interface AmendedCounts {
   readonly objects: number;
 }
 
+/** The result of one call of the operation `amend`. `next` is the position at which the next call continues. */
 export type RepairedPage = AmendedCounts & { readonly next: Cursor | undefined };
 
 /** A shard's answer to a delivery of messages from another shard. */
@@ -748,7 +758,10 @@ export const OPERATIONS = {
     role: "admin",
     parse: fields(({ after }) => ({ after: isPlain(after) ? objectNameOf(after) : undefined })),
   }),
-  /** Resumes the timers that an import has suspended. It returns the objects with too many timers for one call. */
+  /**
+   * Resumes the timers that an import has suspended. One call resumes only a limited number of timers, so it resolves
+   * to those of the given objects that are still suspended.
+   */
   releaseObjects: operation<{ readonly objects: readonly ObjectName[] }, readonly ObjectName[]>({
     role: "admin",
     level: 8,
@@ -872,7 +885,10 @@ export const OPERATIONS = {
    * for the same split that arrives later does nothing.
    */
   thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
-  /** Deletes the objects of a shard that was split. The shard then forwards their calls to the new shards. */
+  /**
+   * Deletes the objects of a shard that `freeze` has sealed for a split. The shard then forwards their calls to the new
+   * shards.
+   */
   retire: operation<RetireStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseRetireStepRequest) }),
 } as const;
 
@@ -896,6 +912,7 @@ export function operationSpec(name: string): OperationSpec | undefined {
   return Object.hasOwn(OPERATIONS, name) ? OPERATIONS[name as OperationName] : undefined;
 }
 
+/** Encodes a shard operation and its argument as an `ObjectCall`. */
 export function operationCall<Name extends OperationName>(
   shardId: ShardId,
   name: Name,

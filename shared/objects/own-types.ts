@@ -49,8 +49,8 @@ type Answering<M> = M extends (...args: never[]) => never
 
 type At<Parts, Name> = Name extends keyof Parts ? Parts[Name] : unknown;
 /**
- * The names of the methods that have schemas in `Args`. It is `never` if `Args` has arbitrary string keys, which
- * happens when the whole definition has a type annotation.
+ * The names of the methods that have schemas in `Args`. It is `never` if `Args` has arbitrary string keys, which can
+ * happen when the whole definition has a type annotation.
  */
 type WithSchemas<Args> = string extends keyof Args ? never : keyof Args;
 type Declared<M> = M extends (context: never, ...args: infer Args) => unknown ? Args : unknown[];

@@ -7,8 +7,8 @@ import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
 
 /**
- * Runs a query (`find`) once there is memory for its answer, and counts the answer against the memory limit. Rejects
- * with DL_ERR_SYSTEM_BUSY.
+ * Runs a query, the callback `find`, once there is memory for its answer, and counts the answer against the memory
+ * limit. Rejects with DL_ERR_SYSTEM_BUSY.
  */
 export type MemoryLimitedQuery = <T>(find: () => T | Promise<T>) => Promise<T>;
 

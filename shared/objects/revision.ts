@@ -7,6 +7,7 @@ import { invalid } from "../input/arguments.js";
 import { describeWithoutContent } from "./order.js";
 import { isPlain } from "./value.js";
 
+/** Formats the revision of an exported object, for example "17-5d41402a". */
 export function revisionText(index: number, checksum: number): string {
   return `${index}-${hex32(checksum)}`;
 }

@@ -26,10 +26,11 @@ export interface RetireStepRequest extends SplitStepRequest {
   readonly children: readonly ChildShard[];
 }
 
+/** The result of the shard operation `freeze`. */
 export interface FreezeResult {
   /**
    * The log index from which on the shard's data no longer changes, and at which the two new shards begin. It is 0
-   * until the shard has reached that phase (sealed, and later retired) in this split.
+   * unless the shard is in the phase sealed or retired under the requested split id.
    */
   readonly sealedIndex: number;
 }

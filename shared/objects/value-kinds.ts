@@ -7,6 +7,7 @@
 import { isDeepStrictEqual, types } from "node:util";
 import { isBytes } from "../kinds.js";
 
+/** A plain object, whose properties have not been validated. */
 export type Plain = Record<string, unknown>;
 /** A plain object or an array: the parts of a state that are changed in place. */
 export type StateContainer = Plain | unknown[];
@@ -27,6 +28,7 @@ const INDEX_MAX = 2 ** 32 - 2;
 const STEPS_SHOWN = 5;
 const STEP_CHARS_MAX = 40;
 
+/** True for a plain object of any realm, and for an object without a prototype. */
 export function isPlain(value: unknown): value is Plain {
   if (typeof value !== "object" || value === null) return false;
   const prototype: object | null = Object.getPrototypeOf(value);
@@ -76,8 +78,8 @@ function classNameOf(prototype: object | null): unknown {
 }
 
 /**
- * Returns what encoding this value would lose. Only the value itself is checked, not its nested parts. Returns
- * undefined if nothing would be lost, or if the value is of an unsupported kind.
+ * Returns what would be lost if this value were encoded. Only the value itself is checked, not its nested parts.
+ * Returns undefined if nothing would be lost, or if the value is of an unsupported kind.
  */
 export function findEncodingLoss(value: object): EncodingLoss | undefined {
   if (Array.isArray(value)) return classLoss(value, Array) ?? propertyLoss(value, true);
@@ -98,9 +100,9 @@ function classLoss(
 }
 
 /**
- * Returns what encoding a Date would lose. Fake timers replace the global Date class by a subclass, whose instances
- * must count as plain Dates, even after the fake timers are removed. The fake dates of Sinon, Jest and Vitest are
- * recognized by a non-enumerable property `constructor` that refers to the real class.
+ * Returns what would be lost if this Date were encoded. Fake timers replace the global Date class by a subclass, whose
+ * instances must count as plain Dates, even after the fake timers are removed. The fake dates of Sinon, Jest and Vitest
+ * are recognized by a non-enumerable property `constructor` that refers to the real class.
  */
 function dateLoss(date: Date): EncodingLoss | undefined {
   const own = Object.getOwnPropertyDescriptor(date, "constructor");

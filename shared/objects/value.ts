@@ -36,6 +36,7 @@ import {
 
 export { isPlain, type Plain, type StateContainer };
 
+/** The first byte of an encoded value, which tells its kind. */
 export const Tag = {
   Undefined: 0,
   Null: 1,

@@ -27,6 +27,7 @@ export const FLAG_ENTRY_SESSION = 2;
 export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
+/** What `checkHeader` has learned about a valid block. */
 export interface BlockFacts {
   readonly count: number;
   readonly hasConfigChange: boolean;

@@ -125,8 +125,8 @@ export interface ReadIndexMessage extends Header<typeof MessageType.ReadIndex> {
   readonly key: RequestKey;
 }
 /**
- * The answer to ReadIndex. An `index` of 0 means that the request was refused and must be retried, because the
- * responder is not the leader, or has not committed an entry in its term yet.
+ * The answer to ReadIndex. An `index` of 0 means that the request was refused and must be retried, because the leader's
+ * queue of reads is full.
  */
 export interface ReadIndexRespMessage extends Header<typeof MessageType.ReadIndexResp> {
   readonly key: RequestKey;
@@ -281,8 +281,8 @@ export interface IdentityRespMessage extends Header<typeof HostMessageType.Recal
 }
 
 /**
- * Asks a voter how well its state machine keeps up. Sent by a replica whose own state machine lags. Needs wire version
- * 3.
+ * Asks a voter how well its state machine keeps up. Sent by a replica whose own state machine lags. This message
+ * requires wire version 3 or later.
  */
 export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
 export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyResp> {

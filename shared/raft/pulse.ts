@@ -6,7 +6,10 @@
  */
 import type { ReplicaId, ShardId, Term } from "../types/ids.js";
 
-/** A digest divides the shards into this many groups, so that a mismatch needs only one group's shards to be listed. */
+/**
+ * A digest divides the shards into this many groups, so that after a mismatch only the shards of the groups that differ
+ * need to be listed.
+ */
 export const PULSE_GROUPS = 16;
 
 /** A quiescent shard, as known to the leader's host and to the host of one member. */
@@ -25,6 +28,7 @@ export interface HeapPulse {
   readonly limitBytes: number;
 }
 
+/** A message between two hosts that concerns no single shard: about quiescent shards, or about the sender's heap. */
 export type HostPulse =
   | HeapPulse
   /**

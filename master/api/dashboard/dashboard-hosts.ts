@@ -21,6 +21,7 @@ const STATES = [
   "maintenance",
 ];
 
+/** The summary of one host, as the dashboard shows it in the host map and the host table. */
 export interface HostCell {
   readonly hostId: string;
   readonly zone: string;

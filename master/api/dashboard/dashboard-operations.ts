@@ -15,6 +15,7 @@ export function getOperationPanel({ view, plan }: LeaderState) {
   return { open, ended: ended.map((operation) => operationRow(plan, operation)) };
 }
 
+/** Returns dashboard rows for the oldest `max` operations that have not ended. */
 export function openOperations(view: PlanView, plan: Plan, max: number) {
   const open = [...view.db.operations.values()].sort((a, b) => a.operationId - b.operationId);
   return open.slice(0, max).map((operation) => operationRow(plan, operation));
@@ -27,9 +28,9 @@ export function operationsOfShard({ view, plan }: LeaderState, shardId: number) 
 }
 
 /**
- * Returns how many steps to hide because the operation promotes an existing member, or 0 if it creates a replica. A
- * promotion has the same list of steps as a new replica, but skips those that add and fill the replica. A skipped step
- * is recognized by having no expected config change index.
+ * Returns how many steps to hide because the operation promotes an existing member, or 0 for any other operation. A
+ * promotion has the same list of steps as a new replica, but skips those that add and fill the replica. A step gets its
+ * expected config change index only when it becomes the current step, so a skipped step has none.
  */
 function skippedCopySteps({ steps, step }: Operation): number {
   const join = steps.findIndex(({ kind }) => kind === "join");

@@ -43,6 +43,7 @@ export interface DashboardContext extends LeaderState {
   readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
 }
 
+/** Returns the facts about the deployment that the answer to every dashboard query includes. */
 export function dashboardHeader({ view, plan, about }: DashboardContext) {
   return {
     ...about,
@@ -58,8 +59,8 @@ export function* overview(dashboard: DashboardContext): SteppedComputation<objec
   const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
-  // Collect the reasons for the planner's inaction that concern the whole deployment. Imbalances are left out, because
-  // placement rules can make them permanent. Only the `plan` command shows them.
+  // Collect the deployment-wide reasons why the planner does not act. Imbalances are left out, because placement rules
+  // can make them permanent. Only the `plan` command shows them.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
     .map(({ waits }) => waitsText(waits));

@@ -24,6 +24,7 @@ import { shardOf, stateOfShard } from "../../views/shard-views.js";
 import { hostList } from "../../views/views.js";
 import { checkAnswer } from "./check-answer.js";
 
+/** Runs the operator's planner module. */
 export interface PlannerRunner {
   /**
    * Calls the planner module. Only one call may be in flight. The result is not validated, and the promise may never
