@@ -26,6 +26,7 @@ export interface ExportSource {
   stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
 }
 
+/** An export source for a state that a host has retained for a consistent cut (keyspace-cut.ts). */
 export type PinnedSource = ExportSource & Pin;
 
 export class BackupHosts {

@@ -176,7 +176,8 @@ export class BackupOperations {
     if (running === undefined || running.id === this.running?.id) return;
     const { peers } = this.#parts;
     const maker = peers.others().find(({ replicaId }) => replicaId === running.masterId);
-    // A master that has lost the leadership continues its backup, so the new leader asks it first.
+    // A master that has lost the leadership continues its backup, so the new leader asks it first. It is asked even if
+    // it is listed as unreachable, because a new leader may not have heard from it yet.
     const answer = maker && (await peers.ask({ ...maker, reachable: true }, MASTER_SERVICE.describeMaster, {}));
     if (answer?.reply?.runningBackupId === running.id || this.#closed.signal.aborted) return;
     if (this.history.running?.id !== running.id) return;

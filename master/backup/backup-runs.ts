@@ -10,10 +10,11 @@ import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
 import { isSafeUint, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 
+/** The result of exporting one shard for a backup. */
 export interface BackupEntry {
   readonly shardId: ShardId;
   readonly index: number;
-  /** The host that exported it; "" for shard 0. */
+  /** The host that exported the shard; "" for shard 0. */
   readonly hostId: string;
   /** True if this master has read the export back, and found it intact. */
   readonly checked: boolean;
@@ -52,6 +53,7 @@ export interface BackupSummary {
   readonly retired: readonly ShardId[];
 }
 
+/** The name of the file that holds a backup's manifest. */
 export const MANIFEST = "backup.json";
 /** The file that says how many shards a backup should contain. It exists until the manifest is written. */
 export const STARTED_FILE_NAME = "started.json";
@@ -64,6 +66,7 @@ export function backupNameAt(ms: number): string {
   return `${seconds}-${String(ms % 1_000).padStart(3, "0")}Z`;
 }
 
+/** Returns the name under which a shard's export is stored in a backup's directory. */
 export function exportName(shardId: ShardId): string {
   return `shard-${shardId}`;
 }
@@ -95,10 +98,7 @@ export function writeStartedFile(
   return writeText(files, directory, STARTED_FILE_NAME, `${JSON.stringify({ shards, mastersOnly })}\n`);
 }
 
-/**
- * Reads the `STARTED_FILE_NAME` file. Returns undefined if it is unreadable or missing, as in backups before version
- * 0.4.
- */
+/** Reads `started.json`. Returns undefined if it is unreadable or missing, as in backups before version 0.4. */
 async function readStarted(files: Files, directory: string): Promise<BackupStartInfo | undefined> {
   try {
     const bytes = await readWhole(files, path.join(directory, STARTED_FILE_NAME));

@@ -78,7 +78,10 @@ interface Run extends BackupContext, BackupJob {
   readonly tried: Set<ShardId>;
 }
 
-/** Maximum number of attempts to export a shard or a whole keyspace, if hosts fail during the export. */
+/**
+ * Maximum number of attempts to export a shard or a whole keyspace, if hosts fail during the export. It also limits the
+ * attempts to export shard 0 without an overlapping split.
+ */
 const ATTEMPTS = 3;
 /**
  * `BUSY_MS` is how long an attempt waits for a split to end, or for a replica that is saving another snapshot.
@@ -161,7 +164,8 @@ function shardsOf(db: MasterView, mastersOnly: boolean) {
 }
 
 /**
- * Starts the target and exports shard 0. `db` has the same splits and ranges as that export, unless a split stays open.
+ * Begins the backup at its target, and exports shard 0. `db` has the same splits and ranges as that export, unless a
+ * split stays open.
  */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;

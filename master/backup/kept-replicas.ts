@@ -1,8 +1,7 @@
 /**
  * Keeps the state of replicas that a scrub is about to replace because they differ from the majority. The majority may
- * be wrong, for example after a repair has copied a leader that had diverged.
- * The leading master stores each replica as a backup of its shard, which
- * `restore --as` reads:
+ * be wrong, for example after a repair has copied a leader that had diverged. The leading master stores each replica as
+ * a backup of its shard, which `restore --as` reads:
  *
  *   <data directory of the master>/diverged/<time>-shard-<id>-replica-<id>/
  *

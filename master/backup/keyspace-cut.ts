@@ -20,6 +20,7 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
+/** A state of a shard that a host retains for a later export, until `close` is called. */
 export interface Pin {
   close(): unknown;
 }
@@ -39,6 +40,7 @@ export interface ConsistentCutCalls<P extends Pin> {
   release(shardId: ShardId, id: string, attempt: number): Promise<boolean>;
 }
 
+/** The result of `pinConsistentCut`. */
 export type Cut<P> =
   /** Shards that contain no objects have no pin. The caller must close the pins. */
   | { readonly kind: "pinned"; readonly pins: ReadonlyMap<ShardId, P> }
@@ -96,7 +98,8 @@ export async function pinConsistentCut<P extends Pin>(
 
 /**
  * Calls `resume` for each shard, and retries failed calls for up to `withinMs`. Shards without objects need no
- * resuming, so their errors are ignored.
+ * resuming, so their DL_ERR_INVALID_OPERATION is ignored. Throws DL_ERR_REJECTED if any other shard has not resumed in
+ * time.
  */
 export async function resumeShards(
   env: Clock,

@@ -3,6 +3,7 @@ import { builtinApps } from "../../nodehost/apps/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
 
+/** A keyspace whose shards may send messages to each other. */
 export interface MessagingKeyspace {
   readonly name: string;
   readonly shardIds: readonly ShardId[];

@@ -169,6 +169,7 @@ export type Command =
   | ScrubCommand
   | SplitCommand;
 
+/** The membership that a shard's leader has reported, which is to be recorded as the shard's confirmed membership. */
 export interface ConfirmEntry {
   readonly shardId: ShardId;
   readonly membership: Membership;

@@ -14,6 +14,7 @@ import type { MasterState } from "./state/state.js";
 import { supports } from "./state/supports.js";
 import type { HostRecord, Operation, Severity } from "./state/types.js";
 
+/** An event for the event log that has no sequence number yet. `event` is its kind. */
 export interface NewEvent {
   readonly severity: Severity;
   readonly event: string;

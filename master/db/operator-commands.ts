@@ -94,7 +94,10 @@ type Readers = {
   readonly [K in OperatorCommand["kind"]]: (r: ByteReader) => Extract<OperatorCommand, { readonly kind: K }>;
 };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const OPERATOR_READERS: Readers = {
   drainHosts: (r) => ({
     kind: "drainHosts",

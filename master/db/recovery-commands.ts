@@ -10,6 +10,7 @@ import type { Membership } from "../../shared/types/membership.js";
 import { readList, readSpec, writeList, writeSpec } from "./state/records.js";
 import type { ShardSpec } from "./state/types.js";
 
+/** A shard that hosts report but shard 0 does not know, with the spec and the membership to record for it. */
 export interface AdoptEntry {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
@@ -53,7 +54,10 @@ type Readers = {
   readonly [K in RecoveryCommand["kind"]]: (r: ByteReader) => Extract<RecoveryCommand, { readonly kind: K }>;
 };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const RECOVERY_READERS: Readers = {
   adoptShards: (r) => ({
     kind: "adoptShards",

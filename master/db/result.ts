@@ -4,7 +4,7 @@ import { type ErrorCode, isErrorCode } from "../../shared/errors.js";
 
 export interface CommandResult {
   readonly code: "ok" | ErrorCode;
-  /** Id of the created or existing shard or operation; otherwise 0. */
+  /** Usually the id of the created or existing shard or operation, or else 0. Some commands return a count instead. */
   readonly id: number;
   /** Reason for a refusal; empty if `code` is "ok". */
   readonly detail: string;

@@ -42,7 +42,10 @@ type Readers = {
   readonly [K in ScrubCommand["kind"]]: (r: ByteReader) => Extract<ScrubCommand, { readonly kind: K }>;
 };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const SCRUB_READERS: Readers = {
   quarantine: (r) => ({
     kind: "quarantine",

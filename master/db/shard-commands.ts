@@ -83,7 +83,10 @@ type Readers = {
   ) => Extract<ShardLifecycleCommand, { readonly kind: K }>;
 };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const SHARD_LIFECYCLE_READERS: Readers = {
   recoverShards: (r) => ({
     kind: "recoverShards",

@@ -60,7 +60,10 @@ function expecting(step: OperationStep, at: { readonly lineage: number; readonly
   return { ...step, expectedLineage: at.lineage, expectedCci: at.cci };
 }
 
-/** Returns the shard record with the data set on which each new replica of the operation will be started. */
+/**
+ * Returns the shard record with the data set on which each new replica of the operation is first started. A data set
+ * that is already recorded for a replica is kept.
+ */
 function withDataSets(shard: ShardRecord, steps: readonly OperationStep[]): ShardRecord {
   const dataSets = new Map(shard.dataSets);
   for (const step of steps) {

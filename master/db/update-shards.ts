@@ -128,6 +128,7 @@ export function updateSpec(state: MasterState, shardId: ShardId, spec: ShardSpec
   return ok(shardId);
 }
 
+/** Marks a shard as deleted, and cancels its open operation. The record stays until `forgetShards` removes it. */
 export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandResult {
   const shard = state.shards.get(c.shardId);
   if (shard === undefined) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);

@@ -130,9 +130,9 @@ export class BackupSchedule {
   }
 
   /**
-   * True if a missed backup may be made now. It may not after an unconfirmed rebuild of shard 0: the masters may not
-   * know all shards yet, and retention could remove the backup that is being restored. Otherwise it waits until every
-   * shard has a leader, for at most `SHARDS_WAIT_MS`.
+   * True if a missed backup may be made now. That is not allowed after an unconfirmed rebuild of shard 0: the masters
+   * may not know all shards yet, and retention could remove the backup that is being restored. Otherwise the backup
+   * waits until every shard has a leader, for at most `SHARDS_WAIT_MS`.
    */
   #canMakeUp({ db, reports, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;

@@ -16,12 +16,13 @@ export interface CutOffLeaderHandoverOptions {
   readonly timing: DetectTiming;
 }
 
+/** Makes a leading master that receives no reports from the hosts transfer its leadership to the next master. */
 export class CutOffLeaderHandover {
   readonly #options: CutOffLeaderHandoverOptions;
   #deafAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * The last time at which this master was not the leader, or had been receiving reports for long enough to detect a
-   * dead host.
+   * The last time at which this master was not the leader, or had been receiving reports without interruption for long
+   * enough to detect a dead host.
    */
   #usefulAtMs: number;
 

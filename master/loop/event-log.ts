@@ -17,6 +17,7 @@ interface Period {
   omitted: number;
 }
 
+/** Copies the new events of shard 0 to the leading master's logger. */
 export class EventLog {
   readonly #logger: Pick<Logger, "info" | "warn" | "error">;
   /** Keyed by the kind of event. */

@@ -53,7 +53,10 @@ export interface IngestOptions {
   readonly clock: DeploymentClock;
   /** Silence after which a host is Down. Every reply carries it, and hosts derive their report interval from it. */
   readonly downAfterMs: number;
-  /** The configured rate limit for snapshot transfers, in bytes per second. Every reply carries it. */
+  /**
+   * Returns `MasterView.snapshotRate`: each host's bandwidth for snapshot transfers in bytes per second, or 0 for the
+   * host's own setting. Every reply carries it.
+   */
   readonly snapshotRate: () => number;
   /** The feature level in force, which every reply carries. */
   readonly featureLevel: () => number;
@@ -77,6 +80,7 @@ interface Heard {
   readonly pull: ReportChecksumMismatch | undefined;
 }
 
+/** Receives and processes the messages that hosts and clients send to the masters over the bus. */
 export class Ingest {
   readonly #options: IngestOptions;
   #subscriptions: BusSubscription[] = [];

@@ -153,7 +153,7 @@ export class LeaderLoop {
     this.#leadershipProof.start();
   }
 
-  /** Allows balancing until this wall-clock time. */
+  /** Allows balancing until this wall-clock time (`PlanView.balanceUntilMs`). */
   setBalanceWindow(untilMs: number): void {
     this.#balanceUntilMs = untilMs;
   }
@@ -164,13 +164,19 @@ export class LeaderLoop {
     this.poke();
   }
 
-  /** Sets the hosts whose replicas the next recovery of the shard may exclude, even if they still run. */
+  /**
+   * Sets the hosts whose replicas the next recovery of the shard may exclude, even if they still run
+   * (`PlanView.givenUp`).
+   */
   giveUp(shardId: ShardId, hostIds: ReadonlySet<HostId>): void {
     if (hostIds.size === 0) this.#givenUp.delete(shardId);
     else this.#givenUp.set(shardId, hostIds);
   }
 
-  /** Passes the answer of the operator's planner module to all later cycles, until this leadership ends. */
+  /**
+   * Passes the answer of the operator's planner module to all later cycles as `PlanView.planner`, until this leadership
+   * ends.
+   */
   setPlannerAnswer(answer: PlannerModuleResult): void {
     this.#planner = answer;
   }

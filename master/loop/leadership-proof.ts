@@ -9,6 +9,7 @@ import { errorText } from "../../shared/errors.js";
 import type { FailureDetector } from "../detect/index.js";
 import type { Store } from "../members/index.js";
 
+/** The fencing token of a leading master: the term and the lineage of shard 0 in which it leads. */
 export interface Fence {
   readonly term: number;
   readonly lineage: number;

@@ -36,11 +36,13 @@ const SHARDS_PER_PAGE = 1_000;
 /** Maximum number of shard ids that one page scans, because most ids may belong to no existing shard. */
 const IDS_PER_PAGE = 10_000;
 
+/** The data from which the registry is built: the state of shard 0, and the leaders that hosts currently report. */
 export interface RegistrySource {
   readonly db: MasterView;
   readonly current: Pick<CurrentReports, "leaderOf">;
 }
 
+/** Chooses the parts of the registry to publish next, and remembers what has been published. */
 export class Registry {
   /** Host records as last published. */
   readonly #published = new Map<HostId, HostRecord>();

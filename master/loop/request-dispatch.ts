@@ -1,7 +1,7 @@
 /**
  * Sends requests to hosts: once when they appear, and again in the reply to each report until the planner drops them.
- * Delivery is at least once; requests are idempotent and carry the leader's term, so lost or repeated requests do no
- * harm.
+ * Delivery is at least once; requests are idempotent and carry the leader's fencing token (lineage and term), so lost
+ * or repeated requests do no harm.
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { hostSubject } from "../../shared/bus/subjects.js";
@@ -14,6 +14,7 @@ import type { PlannedAction } from "../plan/index.js";
 
 const REFUSALS_MAX = 10_000;
 
+/** Holds the requests to hosts that the latest plan contains, and publishes each new request on the bus. */
 export class Dispatcher {
   readonly #bus: Bus;
   readonly #env: Env;

@@ -61,7 +61,7 @@ export interface ScrubFinding {
   readonly replicaIds: readonly ReplicaId[];
 }
 
-/** Progress of the latest run. */
+/** Progress of the latest scrub. */
 export interface ScrubProgress {
   readonly running: boolean;
   /** Wall-clock times; 0 = not started or not ended. */

@@ -11,6 +11,7 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
 import type { FailureDetector } from "../detect/index.js";
 
+/** The options of `MasterSelfMonitor`. */
 export interface WatchOptions {
   readonly env: Env;
   readonly bus: Pick<Bus, "publish" | "subscribe" | "status" | "onStatus" | "move">;
@@ -30,8 +31,8 @@ export interface WatchOptions {
 const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
 /**
- * Number of lost probes after which this master switches to another NATS server. They take less time than the
- * detector's `probeTimeoutMs`, so that a successful switch does not interrupt this master.
+ * Number of lost probes after which this master switches to another NATS server. Together, these probes take less time
+ * than the detector's `probeTimeoutMs`, so that a successful switch does not interrupt this master.
  */
 const MOVE_AFTER_PROBES = 3;
 /**

@@ -36,7 +36,10 @@ export interface SilentHostProberOptions {
 
 const RELAYS_MAX = 3;
 const OPEN_MAX = 32;
-/** An admin request waits this long for fresh answers. With very many silent hosts, it then uses earlier ones. */
+/**
+ * An admin request waits this long for fresh answers. If there are too many silent hosts to probe in that time, the
+ * request uses their earlier answers.
+ */
 const ORDER_WAIT_MS = ASK_MS + RELAY_MS + 1_000;
 
 interface Question {
@@ -64,7 +67,10 @@ export class SilentHostProber {
     options.detector.expectApiProbes();
   }
 
-  /** Probes the silent hosts that are due for a probe. The leader must call this in each cycle. */
+  /**
+   * Probes the silent hosts that are due for a probe. A host without members is probed only if it is Down and
+   * `removeDownAfter` is set. The leader must call this in each cycle.
+   */
   poll(view: PlanView | undefined): void {
     if (view === undefined) return;
     const { reportIntervalMs, suspectMs } = view.config.timing;
@@ -165,8 +171,8 @@ export class SilentHostProber {
 }
 
 /**
- * Chooses the hosts that relay a probe. It prefers hosts that are known to run, on different machines, and not on the
- * machine of `target`. `round` varies the choice among equals.
+ * Chooses the hosts that relay a probe. If possible, they are on different machines, and not on the machine of
+ * `target`. Among those, hosts that are known to run come first. `round` varies the choice among equals.
  */
 function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number): HostRecord[] {
   const machineOf = ({ labels, hostId }: HostRecord): string => labels["machine"] ?? hostId;
@@ -183,7 +189,7 @@ function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number
   return [...new Set([...apart.slice(0, RELAYS_MAX), ...ranked.slice(0, RELAYS_MAX)])].slice(0, RELAYS_MAX);
 }
 
-/** Returns an `ProbeSilentHost` that probes over gRPC. The certificates are read at the first probe. */
+/** Returns a `ProbeSilentHost` that probes over gRPC. The certificates are read at the first probe. */
 export function probeHostOverApi(options: ClientAccess): ProbeSilentHost {
   let access: Access | undefined;
   return async ({ hostId, apiAddress }, via, signal) => {

@@ -15,6 +15,7 @@ export interface UnverifiedSender {
   readonly reason: string;
 }
 
+/** The options of `UnverifiedSenders`. */
 export interface UnverifiedOptions {
   readonly env: Pick<Env, "now">;
   readonly deploymentId: number;

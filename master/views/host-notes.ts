@@ -11,6 +11,7 @@ export interface HostFaults {
   readonly lines: string[];
 }
 
+/** Counts and describes the hosts that keep failing, and those to which a snapshot transfer has failed. */
 export function hostFaults(view: PlanView): HostFaults {
   const hosts = [...view.detector.hosts.values()].filter(({ state }) => state !== "Removed");
   const failing = hosts.filter(({ fails }) => fails);

@@ -48,7 +48,7 @@ export interface KeyspaceObjectStats extends KeyspaceSummary {
   readonly fullest: KeyspaceReport | undefined;
 }
 
-/** Computes the figures of all keyspaces, sorted by name. */
+/** Computes the object statistics of all keyspaces, sorted by name. */
 export function* collectKeyspaceStats(view: PlanView): SteppedComputation<KeyspaceObjectStats[]> {
   if (view.db.keyspaces.size === 0) return [];
   const reports = new Map<string, KeyspaceReport[]>([...view.db.keyspaces.values()].map(({ name }) => [name, []]));
@@ -61,7 +61,7 @@ export function* collectKeyspaceStats(view: PlanView): SteppedComputation<Keyspa
   return all.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** The part of the figures that `status` shows. */
+/** The part of a keyspace's statistics that `status` shows. */
 export function summaryOf({ name, shards, shardsReported, objects, failing, problems }: KeyspaceObjectStats) {
   return { name, shards, shardsReported, objects, failing, problems: [...problems] };
 }

@@ -32,6 +32,9 @@ export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" |
 
 const NAMED_MAX = 5;
 
+/**
+ * Returns warnings about hosts that report, but lose messages to or from peers. `hosts` pairs each with those peers.
+ */
 export function brokenLinkNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
   return [...hosts].slice(0, NAMED_MAX).map(([hostId, peers]) => {
     const others = peers.length === 1 ? `host ${peers[0]}` : `${peers.length} other hosts`;

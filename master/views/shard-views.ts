@@ -146,8 +146,8 @@ export function stallLines({ shards }: Plan): string[] {
 }
 
 /**
- * Collects the problems that the states of shards do not show: shards that refuse writes, are not spread over zones,
- * are large, or have a new replica that does not catch up.
+ * Collects the problems that the states of shards do not show: shards that refuse writes, have too many voters in one
+ * failure domain, are large, or have a new replica that does not catch up.
  */
 export function shardFindings({ view, plan: { shards } }: LeaderState) {
   const { crowded = new Map() } = view;
@@ -235,6 +235,7 @@ const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {
   inconsistent: "inconsistent",
 };
 
+/** Converts a shard record into its message for the admin API, with the reported state of its replicas. */
 export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, refusal = "" }: StateText) {
   const { shardId, spec, confirmed, operationId } = shard;
   const current = new CurrentReports(view);
@@ -277,7 +278,7 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, ref
   };
 }
 
-/** The load that the leader reports, with the reads of all replicas on hosts that still report. */
+/** The shard's load as its leader reports it, with the reads of all replicas on hosts that still report. */
 export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined {
   const current = new CurrentReports(view);
   const led = current.leaderOf(shardId)?.info.load;

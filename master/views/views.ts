@@ -132,6 +132,7 @@ export function modeOf(
   return { mode: observeOnly !== "" && usual === MODES.normal ? MODES.observer : usual, reason: reasons.join("; ") };
 }
 
+/** Returns the number of hosts in each state, keyed by the state's name in lower case. */
 export function hostCounts(view: PlanView): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const record of view.db.hosts.values()) {

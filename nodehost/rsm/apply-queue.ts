@@ -16,6 +16,7 @@ import { decompressedEntryCursor } from "./snappy.js";
 /** Consumed blocks are removed from the array in bulk, to save copies. */
 const CONSUMED_BLOCKS_MAX = 64;
 
+/** The index of a queued entry that cannot be read, and the reason. */
 export interface QueueDamage {
   readonly index: Index;
   readonly message: string;

@@ -9,6 +9,7 @@ import { isOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 
+/** The part of a snapshot that had been received when its transfer was interrupted. */
 export interface BrokenTransfer {
   /** The snapshot as its sender announced it. */
   readonly meta: SnapshotMeta;

@@ -14,6 +14,7 @@ export function isDamage(error: unknown): error is OpError {
   return isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT";
 }
 
+/** The damage that was found in a state machine's data, and whether the replica still serves reads. */
 export class Damage {
   /** The message of the first error, which names the file. */
   readonly what: string;

@@ -19,6 +19,7 @@ export interface LogAtOpen {
   readonly snapshot: (DiskSnapshot & { readonly index: Index }) | undefined;
 }
 
+/** Tracks the last entry that an on-disk state machine contains, and the last entry that it has synced. */
 export class DiskProgress {
   #held: Index = 0;
   #given: Index = 0;

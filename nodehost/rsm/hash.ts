@@ -4,7 +4,7 @@
  */
 import { hex32, mix32 } from "../../shared/codec/mix.js";
 
-/** Returns 16 hexadecimal digits. */
+/** Hashes the bytes to 16 hexadecimal digits. */
 export function hash64(bytes: Uint8Array): string {
   let a = 0x811c9dc5 | 0;
   let b = 0x9747b28c | 0;

@@ -12,6 +12,7 @@ import { readChunks, SnapshotFile } from "./snapshot-file.js";
 import { type ExternalFile, externalFileName } from "./snapshot-files.js";
 import type { SnapshotParser } from "./snapshot-parser.js";
 
+/** The options of an `IncomingSnapshot`. */
 export interface IncomingOptions {
   readonly files: Files;
   /** Exists, and is empty or contains the partial files of an earlier transfer of the same stream. */

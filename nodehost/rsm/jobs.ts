@@ -6,6 +6,7 @@
  * released, and never rejects. `abort` resolves only after the job has ended, so that closing can wait for the job.
  */
 
+/** A running task of a replica that can be aborted, such as saving or restoring a snapshot. */
 export interface Job {
   readonly signal: AbortSignal;
   /** Asks the job to stop and waits until it has ended. Only the caller of `run` gets its result or error. */

@@ -94,7 +94,8 @@ export class StateMachineTestDriver {
   }
 
   /**
-   * During later updates, replaces `Date` with a class that records its uses in `dateReads` and runs `aheadMs` fast.
+   * During later updates, replaces `Date` with a class that records its uses in `dateReads` and is `aheadMs` ahead of
+   * the real time.
    */
   watchDates(aheadMs: number): void {
     this.#clockAheadMs = aheadMs;

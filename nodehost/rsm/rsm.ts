@@ -56,6 +56,7 @@ type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 /** Errors for a lack of file descriptors or memory. They do not mean that the state machine's data is damaged. */
 const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN"];
 
+/** The replicated state machine (RSM) of one replica: the manager around the application's state machine. */
 export class Rsm implements ReplicaStateMachine {
   enqueuedBytes = 0;
   queries = 0;

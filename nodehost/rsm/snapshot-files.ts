@@ -23,6 +23,7 @@ import {
 } from "./snapshot-format.js";
 import type { SnapshotFiles } from "./state-machine.js";
 
+/** A file that a state machine has added to a snapshot, as the snapshot file lists it. */
 export interface ExternalFile {
   readonly fileId: number;
   readonly sizeBytes: number;
@@ -33,6 +34,7 @@ export interface ExternalFile {
 /** Block header, count and length field. */
 const FILES_BLOCK_FIXED_BYTES = SNAPSHOT_BLOCK_HEADER_BYTES + 8;
 const FILE_FIXED_BYTES = 24;
+/** The size limit for the block that lists a snapshot's external files. */
 export const FILES_BLOCK_BYTES_MAX =
   FILES_BLOCK_FIXED_BYTES + LIMITS.snapshotFilesMax * (FILE_FIXED_BYTES + LIMITS.snapshotFileMetadataBytesMax);
 
@@ -55,7 +57,10 @@ export function encodeFilesBlock(
   return { bytes, crc: sealSnapshotBlock(bytes, ordinal, crc32, FILES_BLOCK_MARK) };
 }
 
-/** Decodes the payload of the block, whose checksum is already verified. Throws MalformedError. */
+/**
+ * Decodes the payload of the block that lists the external files. Its checksum must already be verified. Throws
+ * MalformedError.
+ */
 export function decodeFiles(payload: Uint8Array): ExternalFile[] {
   const r = new ByteReader(payload);
   const count = r.u32();
@@ -77,7 +82,7 @@ export function decodeFiles(payload: Uint8Array): ExternalFile[] {
   return files;
 }
 
-/** Reads the list from a snapshot file that has external files. Throws MalformedError. */
+/** Reads the list of external files from a snapshot file that has such files. Throws MalformedError. */
 export async function readFilesBlock(files: Files, path: string, crc32: Crc32): Promise<ExternalFile[]> {
   const handle = await files.open(path, { readOnly: true });
   try {

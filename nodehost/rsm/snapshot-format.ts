@@ -12,9 +12,11 @@
  *   trailer  u32 crc of all after it   u32 0   u32 block count   u64 payload bytes   u32 crc of the block crcs, chained
  *            8 "DLSNPEND", and nothing after it
  *
- * Flags: 1 = no payload, because the on-disk state machine has the state; from version 4: 2 = of an on-disk state
- * machine; 4 = each payload begins with u8 form (0 plain, 1 snappy), and the trailer counts its plain size; 8 =
- * external files.
+ * Flags (2, 4 and 8 exist from version 4 on):
+ *   1  There is no payload, because the on-disk state machine has the state.
+ *   2  The snapshot is of an on-disk state machine.
+ *   4  Each payload begins with a u8 (0 plain, 1 snappy), and the trailer counts the uncompressed size.
+ *   8  The snapshot has external files.
  *
  * The writer uses the lowest version that can express the content, so that older readers refuse only files that they
  * would misread: 1 without sessions, 2 with sessions, 3 for an on-disk state machine, 4 for compression or external
@@ -206,7 +208,7 @@ export function encodeSnapshotTrailer(trailer: SnapshotTrailer, crc32: Crc32): U
   return w.patchU32(0, crc32(w.view().subarray(4))).finish();
 }
 
-/** Throws MalformedError. */
+/** Decodes the trailer of a snapshot file. Throws MalformedError. */
 export function decodeSnapshotTrailer(bytes: Uint8Array, crc32: Crc32): SnapshotTrailer {
   const r = new ByteReader(bytes, 0, SNAPSHOT_TRAILER_BYTES);
   const crc = r.u32();

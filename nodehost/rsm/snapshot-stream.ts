@@ -35,6 +35,7 @@ export function asStreamableStateMachine(
   };
 }
 
+/** Everything from which a streamed snapshot is produced. `prepared` is the result of `prepareSnapshot`. */
 export interface StreamSource {
   readonly crc32: Crc32;
   readonly header: SnapshotHeader;

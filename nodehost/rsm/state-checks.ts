@@ -33,6 +33,7 @@ export function isStateHashEntry({ type, cmd }: Pick<Entry, "type" | "cmd">): bo
   return type === EntryType.Noop && cmd.length === 1 && cmd[0] === STATE_HASH_COMMAND[0];
 }
 
+/** The state hashes at a replica's most recent `markState` entries. */
 export class StateHashHistory {
   readonly #hashes = new LazyMap<Index, StateAt>();
 

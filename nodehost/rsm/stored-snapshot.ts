@@ -36,6 +36,7 @@ export interface StoredSnapshotLocation {
   readonly meta: SnapshotMeta;
 }
 
+/** What precedes the payload in a stored snapshot: the header and the encoded session table. */
 export interface StoredHead {
   readonly header: SnapshotHeader;
   readonly sessions: Uint8Array;

@@ -140,6 +140,7 @@ export interface SnapshotStream {
   close(): Promise<void>;
 }
 
+/** The state machine manager of one replica. `Rsm` implements it, and `WitnessRsm` does so for a witness. */
 export interface ReplicaStateMachine {
   /** Index and term of the last applied entry of any type. */
   readonly applied: Index;
@@ -258,7 +259,8 @@ export interface SnapshotStore {
   /** External files of a stored snapshot in ascending order of id, checked. DL_ERR_LOGDB_CORRUPT names the file. */
   files(meta: SnapshotMeta): Promise<readonly SnapshotFileInfo[]>;
   /**
-   * Atomically removes the payload of a snapshot whose state the state machine holds durably; header and sessions stay.
+   * Atomically removes the payload of a snapshot once the on-disk state machine holds that state durably. The header
+   * and the sessions stay.
    */
   shrink(meta: SnapshotMeta): Promise<void>;
   /**

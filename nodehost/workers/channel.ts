@@ -6,7 +6,7 @@
  */
 import { type Answer, packThrown, type SerializedError, unpackThrown } from "./protocol.js";
 
-/** Messages between the two ends. */
+/** A message between the two ends of a channel: a call, its cancellation, its answer, or its error. */
 export type Message<Request> =
   /** `signal` is "live" if the call can be canceled, or the reason if it is canceled already. */
   | { readonly call: number; readonly request: Request; readonly signal: "none" | "live" | SerializedError }

@@ -5,6 +5,7 @@
 import type { SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/index.js";
 import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";
 
+/** The host's end of one snapshot stream to or from a state machine in a worker thread. */
 export class HostStream {
   readonly #sink: SnapshotSink | undefined;
   readonly #files: SnapshotFiles | undefined;

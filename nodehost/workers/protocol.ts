@@ -49,6 +49,7 @@ export type StreamRequest = { readonly stream: number; readonly bytes?: Uint8Arr
   | { readonly to: "addFile"; readonly fileId: number; readonly path: string; readonly metadata: Uint8Array }
 );
 
+/** The answer to a call between the threads. `value` is cloned, and `bytes` is transferred. */
 export interface Answer {
   readonly value?: unknown;
   readonly bytes?: Uint8Array;

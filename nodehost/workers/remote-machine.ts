@@ -25,6 +25,7 @@ import { type Answer, copyIfView } from "./protocol.js";
 import { packEntries, unpackEntries, unpackResults } from "./records.js";
 import type { StateMachineThread, StateMachineThreadPool } from "./threads.js";
 
+/** The replica for which a worker thread creates a state machine, and the kind of that state machine. */
 export interface RemoteReplica {
   readonly kind: StateMachineWithKind["kind"];
   readonly shardId: number;

@@ -61,6 +61,7 @@ export class ThreadSink implements SnapshotSink, SnapshotFiles {
   }
 }
 
+/** The snapshot source in a worker thread. It requests one chunk at a time from the host's end of the stream. */
 export async function* threadSource(ask: SendStreamRequest, stream: number): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { bytes } = await ask({ to: "next", stream });

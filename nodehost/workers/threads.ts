@@ -15,6 +15,7 @@ import { Channel } from "./channel.js";
 import type { HostStream } from "./host-stream.js";
 import type { Answer, StateMachineRequest, StreamRequest } from "./protocol.js";
 
+/** The options of a `StateMachineThreadPool`. */
 export interface ThreadsOptions {
   /** See ThreadSetup. */
   readonly module: string;

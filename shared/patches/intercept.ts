@@ -15,6 +15,7 @@ import { warnNoEffect } from "./no-effect.js";
 /** The key under which a server stores the set of its intercepted paths. All copies of this package share it. */
 const PATHS = Symbol.for("drumline.attachedPaths");
 
+/** The handlers for intercepted requests: WebSocket upgrades, and requests for the script `client.js`. */
 export interface Handlers {
   onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
   onClientRequest(request: IncomingMessage, response: ServerResponse): void;

@@ -38,6 +38,7 @@ const WRAPPER = Symbol.for("drumline.wrapper");
 /** True before Node 24, where an exception from a microtask is reported outside the microtask's async context. */
 const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
 
+/** Returns the process-wide AsyncLocalStorage of effects, and creates it on first use. */
 export function storageOfProcess<Scope>(): EffectContextStorage<Scope> {
   const key = Symbol.for(EFFECT_STORAGE);
   if (!(key in process)) Object.defineProperty(process, key, { value: new AsyncLocalStorage() });

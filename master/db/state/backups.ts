@@ -1,6 +1,7 @@
 /**
- * The history of full backups, which is stored in shard 0. Every master therefore knows the results of past backups and
- * which scheduled backup is due, even after a restart. The backup data itself is stored in directories.
+ * The history of full backups (those of all shards), which is stored in shard 0. Every master therefore knows the
+ * results of past backups and which scheduled backup is due, even after a restart. The backup data itself is stored in
+ * directories.
  *
  * Invariant: if a former leading master finishes its backup late, that does not hide the result of a newer backup.
  */
@@ -21,7 +22,10 @@ export interface BackupRecord {
 }
 
 export interface BackupScheduleRecord {
-  /** The schedule has been handled up to this time, so no earlier backup is due. 0 if no master has had a schedule. */
+  /**
+   * The schedule has been handled up to this time, so no backup is due for this or an earlier time. 0 if no master has
+   * had a schedule.
+   */
   readonly doneUntilMs: number;
   /** True if a master has begun the backup for the next scheduled time. */
   readonly isBegun: boolean;

@@ -13,6 +13,7 @@ const NON_VOTINGS_MAX = 64;
 const WITNESSES_MAX = 3;
 const RULES_MAX = 32;
 
+/** True if the id is in the range that shard 0 accepts for replica ids. */
 export function isReplicaId(id: number): boolean {
   return id >= 1 && id <= REPLICA_ID_MAX;
 }
@@ -29,7 +30,7 @@ export function hasValidIdLength(text: string): boolean {
   return text.length >= 1 && text.length <= ID_TEXT_MAX;
 }
 
-/** Why the spec is invalid; undefined = it is valid. */
+/** Returns why the spec is invalid, or undefined if it is valid. */
 export function specProblem(spec: ShardSpec): string | undefined {
   if (!hasValidIdLength(spec.app)) return "the app needs a name of 1 to 256 characters";
   if (spec.name.length > ID_TEXT_MAX) return `the name has ${spec.name.length} characters, at most ${ID_TEXT_MAX}`;

@@ -3,7 +3,8 @@
  * was most recently the only one in the deployment. Keyspaces that were restored from a backup do not count until they
  * are promoted to ordinary keyspaces.
  *
- * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it.
+ * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it, and the states of
+ * the masters would differ.
  */
 import type { MasterState, MasterView } from "./state.js";
 import { supports } from "./supports.js";

@@ -105,6 +105,7 @@ export function equalRanges(shardIds: readonly ShardId[]): SlotRange[] {
   return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOf(i, shardIds.length), shardId }));
 }
 
+/** Returns the keyspace's settings and state for splitting shards, or the defaults if it has none. */
 export function growthSettingsOf({ growth, ranges }: KeyspaceRecord): KeyspaceGrowth {
   return (
     growth ?? {
@@ -190,7 +191,10 @@ type Readers = {
   ) => Extract<KeyspaceCommand, { readonly kind: K }>;
 };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const KEYSPACE_READERS: Readers = {
   createKeyspace: (r, version) => ({
     kind: "createKeyspace",

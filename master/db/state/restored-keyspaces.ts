@@ -53,6 +53,7 @@ export type RestoredKeyspaceCommand =
 
 const RESTORING = "\0restore ";
 
+/** Returns the `clientKey` that marks a shard as being restored from the backup `source`. */
 export function restoreClientKey(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
@@ -93,7 +94,10 @@ type Readers = {
   ) => Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
 };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const RESTORED_KEYSPACE_READERS: Readers = {
   createCopy: (r, version) => ({
     kind: "createCopy",

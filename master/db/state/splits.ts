@@ -219,7 +219,10 @@ export function writeSplitCommand(w: ByteWriter, c: SplitCommand): void {
 
 type Readers = { readonly [K in SplitCommand["kind"]]: (r: ByteReader) => Extract<SplitCommand, { readonly kind: K }> };
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 export const SPLIT_READERS: Readers = {
   beginSplit: (r) => ({
     kind: "beginSplit",

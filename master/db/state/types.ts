@@ -196,6 +196,7 @@ export interface Operation {
   readonly history: readonly OperationNote[];
 }
 
+/** One line of an operation's history. */
 export interface OperationNote {
   readonly atMs: number;
   readonly text: string;

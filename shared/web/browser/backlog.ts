@@ -19,6 +19,9 @@ const OBSERVED_SHARE = 0.25;
 /** The fraction of its timeout that a call may wait in the browser client during an overload. */
 export const OVERLOAD_WAIT_SHARE = 0.1;
 
+/**
+ * What a backlog needs to know about a call. `endMs` is the time of `performance.now()` at which the call times out.
+ */
 export interface TimedCall {
   readonly invocation: { readonly name: string };
   readonly timeoutMs: number;

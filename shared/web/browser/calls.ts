@@ -46,6 +46,7 @@ interface Call {
   corrections: number;
 }
 
+/** Queues, sends and retries the calls of one browser client until each has a result. */
 export class Calls {
   readonly #link: Link;
   /** The id of this client. Web pages without HTTPS have no `randomUUID`. */

@@ -10,6 +10,7 @@
  */
 export const ORIGIN = Symbol.for("drumline.origin");
 
+/** The client, type and key for which a handle was created. A handle has them under the key `ORIGIN`. */
 export interface Origin<Client> {
   readonly client: Client;
   readonly type: string;
@@ -28,6 +29,7 @@ export const IS_LOGGED_OUT = Symbol.for("drumline.isLoggedOut");
  */
 export const ON_POSITION = Symbol.for("drumline.onPosition");
 
+/** A `follow` iterator on which a listener for its position can be set; see `ON_POSITION`. */
 export interface PositionListener {
   [ON_POSITION]?: (cursor: string) => void;
 }

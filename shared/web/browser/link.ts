@@ -41,6 +41,7 @@ export type SocketClass = new (url: string, protocol: string) => Socket;
 /** Where a browser client connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
 export type Address = string | URL | (() => string | URL | PromiseLike<string | URL>);
 
+/** The client that owns a `Link`. It supplies the address and the requests, and receives the replies. */
 export interface LinkDelegate {
   readonly address: Address;
   readonly WebSocket: SocketClass | undefined;
@@ -85,6 +86,7 @@ export function jittered(ms: number): number {
   return ms * (0.5 + Math.random());
 }
 
+/** A browser client's connection to the web server, across all reconnects. */
 export class Link {
   state: ConnectionState = "connecting";
   /** Why the last connection or attempt has ended. */

@@ -115,8 +115,8 @@ export interface Rows {
   readonly born: number;
   readonly upTo: number;
   /**
-   * Whether the object exists. It is set only for a reader with `untilRemoved`. A reply with "removed" is the last
-   * reply that the reader gets.
+   * Set only for a reader with `untilRemoved`: "exists" when the reader first sees the object, and "removed" when the
+   * object is gone. A reply with "removed" is the last reply that the reader gets.
    */
   readonly object?: "exists" | "removed";
 }

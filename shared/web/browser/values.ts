@@ -41,6 +41,7 @@ export function decodeEnvelope(bytes: Uint8Array): unknown {
   return new Reader(bytes, true).value();
 }
 
+/** True if the encoded value contains a Date at any depth. */
 export function holdsDate(bytes: Uint8Array): boolean {
   const reader = new Reader(bytes, true);
   reader.value();

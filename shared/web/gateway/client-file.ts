@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { gzipSync } from "node:zlib";
 
-/** The script, plain and compressed. */
+/** The browser client's bundled script, plain and compressed. */
 export interface ClientFile {
   readonly script: Buffer;
   readonly compressed: Buffer;

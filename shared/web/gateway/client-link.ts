@@ -29,6 +29,7 @@ const WINDOW_MS = 1_000;
  */
 const MARKS_MAX = 1_024;
 
+/** Tracks whether one browser client still responds, and how many bytes are in flight to it. */
 export class ClientLink {
   readonly #env: Pick<Context["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;

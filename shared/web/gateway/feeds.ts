@@ -47,6 +47,7 @@ const CATCH_UP_MS = 250;
 const SLOW_BROADCAST_MS = 5;
 const PAUSE_MAX_MS = 250;
 
+/** One `follow` of one browser client. `caller` is the client's user. */
 export interface Reader {
   readonly caller: string;
   readonly position: FollowPosition;
@@ -55,6 +56,7 @@ export interface Reader {
   stamp?: string | undefined;
 }
 
+/** Serves `follow` requests. It keeps one feed, a read that is shared by many readers, for each followed collection. */
 export class Feeds {
   readonly #context: Context;
   readonly #feeds = new Map<string, Feed>();

@@ -19,6 +19,7 @@ const LENGTH_64 = 127;
  */
 const GATHERED_BYTES_MAX = 16 * 1024;
 
+/** Encodes a reply as one complete binary WebSocket frame. */
 export function frameOf(reply: Reply): Uint8Array {
   const payload = encodeValue(reply, "a reply");
   const { length } = payload;

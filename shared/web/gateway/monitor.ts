@@ -25,6 +25,7 @@ export interface PageStats {
   >;
 }
 
+/** Keeps the counters of one gateway, and logs its rate-limited warnings. */
 export class Monitor {
   readonly stats: PageStats = {
     pages: 0,

@@ -53,7 +53,7 @@ export interface AttachOptions {
   readonly logger?: Pick<Logger, "warn"> | undefined;
 }
 
-/** Checked options, with their defaults. */
+/** The validated options of `attach`, with the defaults filled in. */
 export interface Settings extends Pick<AttachOptions, "path" | "authenticate"> {
   readonly types: ReadonlyMap<string, ObjectDefinition>;
   readonly origins: readonly string[];

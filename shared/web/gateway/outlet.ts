@@ -5,13 +5,14 @@
 import { type Answer, CONSUMED_REPORT_BYTES, type Rows, WINDOW_BYTES } from "../browser/protocol.js";
 import { frameOf } from "./frames.js";
 
-/** The part of a browser's connection through which an outlet sends its replies. */
+/** The part of a browser's connection through which a `ServerSubscription` sends its replies. */
 export interface SubscriptionConnection {
   /** True while bytes wait in this process because the network does not take them. */
   readonly isCongested: boolean;
   sendFrame(frame: Uint8Array): void;
 }
 
+/** The server's end of one watch or `follow`. Variables of this type are named `outlet`. */
 export class ServerSubscription {
   readonly id: number;
   /**

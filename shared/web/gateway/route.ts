@@ -11,6 +11,7 @@ export interface CallerRoute extends FollowTransport {
   call(call: Message, id: CallId, limit: { timeoutMs: number; signal: AbortSignal }): Promise<ObjectAnswer>;
 }
 
+/** The gateway's access to the hosts. `as` returns a route that makes calls in the name of one user. */
 export interface BrowserRoute {
   /** The time of the hosts in milliseconds since 1970. */
   time(): number;

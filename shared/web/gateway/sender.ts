@@ -10,6 +10,7 @@ import type { Duplex } from "node:stream";
 import type { ClientLink } from "./client-link.js";
 import { type FrameWriter, frameOf, payloadOf } from "./frames.js";
 
+/** A reply that is larger than this is sent in several `Part` messages. */
 export const PART_BYTES = 16 * 1024;
 
 interface Lane {
@@ -22,6 +23,7 @@ interface Lane {
   at: number;
 }
 
+/** Queues the replies to one browser client, and writes them as fast as the client's link delivers them. */
 export class Sender {
   readonly #link: ClientLink;
   readonly #frames: Pick<FrameWriter, "write">;

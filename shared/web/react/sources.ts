@@ -3,7 +3,9 @@ import type { ObjectWatch } from "../../objects/definition.js";
 import type { CursorRow, FollowOptions } from "../../objects/follow.js";
 import { ON_POSITION, type PositionListener } from "../browser/internals.js";
 
+/** What `useWatch` returns while it has nothing to show. */
 export const NO_VALUE = Object.freeze({ value: undefined, error: undefined });
+/** What `useFollow` returns while it has nothing to show. */
 export const NO_ROWS = Object.freeze({ rows: Object.freeze([]), error: undefined });
 
 /**
