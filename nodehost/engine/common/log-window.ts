@@ -58,7 +58,12 @@ const BATCHING_FACTOR = 40;
  * A command is admitted only if it should get through the log within this fraction of its caller's remaining time. The
  * remainder is a margin for errors in the estimate.
  */
-const SAFE_SHARE = 0.8;
+const SAFE_SHARE = 0.9;
+/**
+ * During a burst, the host's limit for a command grows while the command waits, to this multiple at its deadline.
+ * Entries from leaders on other hosts enter the host's log without admission, and would otherwise keep it full.
+ */
+const AGING_FACTOR = 24;
 /**
  * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout. The
  * limit is then stricter. The overload ends when no caller has waited for the fraction `lastsFrom` for a period of `timeouts`
@@ -107,7 +112,7 @@ export class LogAdmissionWindow {
   #lastDelayMs = 0;
   /**
    * Like `#measuredSize` and `#measuredMs`, but as a moving average over about `MEAN_MS` of the time in which the log
-   * was not empty.
+   * had a queue.
    */
   #meanSize = 0;
   #meanMs = 1;
@@ -162,15 +167,16 @@ export class LogAdmissionWindow {
     const isFlushBound =
       this.#flush.ms >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flush.ms;
     if (isFlushBound && !isOverloaded) return true;
-    const isLimiting = isOverloaded || nowMs < this.#limitsUntilMs;
-    if (!isLimiting && (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs))) return true;
+    if (!this.#isLimiting(nowMs) && (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs))) return true;
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
+    const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
+    const aging = this.#owner === "host" && !isOverloaded ? 1 + (AGING_FACTOR - 1) * waitedShare : 1;
     const allowedMs = Math.min(
       SAFE_SHARE * (urgentMs - nowMs),
-      stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded),
+      aging * stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded),
     );
     const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
-    const grownSize = stretch * GROWTH_MAX * this.#measuredSize;
+    const grownSize = aging * stretch * GROWTH_MAX * this.#measuredSize;
     const limit = isFlushBound ? grownSize : Math.min(grownSize, allowedMs * perMs);
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = urgentMs;
@@ -179,7 +185,6 @@ export class LogAdmissionWindow {
     if (!isOverloaded && this.#owner === "replica" && this.#holdsOneLike(size)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + PERIOD_MS;
-    const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
     if (waitedShare > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom) && !this.isStalled(nowMs)) {
       const endMs = nowMs + Math.min(OVERLOAD.timeouts * timeoutMs, OVERLOAD.msMax);
       this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
@@ -241,6 +246,10 @@ export class LogAdmissionWindow {
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
   }
 
+  #isLimiting(nowMs: TimeMs): boolean {
+    return nowMs < this.#overloadEndMs || nowMs < this.#limitsUntilMs;
+  }
+
   /** True if the log contains a single command of about this size. */
   #holdsOneLike(size: number): boolean {
     return this.#reserved === 0 && this.#batches.length === 1 && Math.abs(this.#size - size) < size / 2;
@@ -287,7 +296,10 @@ export class LogAdmissionWindow {
   #measure(batch: Batch, doneSize: number, nowMs: TimeMs): void {
     const { ahead, beganMs } = batch;
     const busyMs = nowMs - this.#progressMs;
-    const kept = MEAN_MS / (MEAN_MS + busyMs);
+    // Without a queue, the throughput shows how much callers send, and not how much the log can process. Such a period
+    // must not lower the mean for a later burst.
+    const wasLight = !this.#isLimiting(nowMs) && this.#lastDelayMs < PIPELINE_FACTOR * this.#baseMs;
+    const kept = wasLight ? 0 : MEAN_MS / (MEAN_MS + busyMs);
     this.#meanSize = kept * this.#meanSize + doneSize;
     this.#meanMs = kept * this.#meanMs + busyMs;
     this.#progressMs = nowMs;

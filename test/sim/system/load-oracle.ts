@@ -135,7 +135,9 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   // Storage can stall without warning. At the onset that hits calls near their deadline, because no margin is kept yet.
   const wastedShareMax = overload.bottleneck === "lmdb" || overload.shards > 1 ? 0.1 : 0.01;
   // The capacity ignores flushes and padding. They count most on a very slow disk, and when shards share a disk.
-  const goodputMin = overload.resources.logBytesPerSecond < 400_000 ? 0.8 : overload.shards > 1 ? 0.85 : 0.9;
+  // The goal of 0.9 is set for three times the capacity.
+  const hasGoal = overload.factor === 3 && overload.shards === 1;
+  const goodputMin = overload.resources.logBytesPerSecond < 400_000 ? 0.8 : hasGoal ? 0.9 : 0.85;
   // A remote read is rejected only after it has waited for the busy event loop of each replica.
   const rejectionShareMax = (kind === "read" || kind === "query") && clients > 0 ? 0.5 : 0.15;
   const rejectionMs = latencyOf(

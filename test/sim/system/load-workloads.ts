@@ -157,8 +157,8 @@ function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, 
   const { kind, bytes, clients, count, keys, shape } = stream;
   const allClients = all.reduce((sum, other) => sum + other.clients, 0);
   const { flushMs, linkRttMs, clientRttMs } = resources;
-  // A flush may have begun just before the entry arrives.
-  const commitMs = linkRttMs + 2 * flushMs + 10;
+  // An entry may wait for the flush in progress, and for a queued one that only records a commit index.
+  const commitMs = linkRttMs + 3 * flushMs + 10;
   const ownCalls = Math.min((CLIENT_WINDOW.calls * clients) / allClients, CLIENT_WINDOW.bytes / bytes);
   const windowCalls = clients === 0 ? Number.POSITIVE_INFINITY : ownCalls;
   // A cold client first connects, and may ask a follower before the leader.
@@ -172,11 +172,18 @@ function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, 
   // A flush passes the entries on in a batch, and a synchronous `update` keeps the followers from acknowledging.
   const bunchingMs =
     (bytes >= 100_000 ? 2 * flushMs : 0) + (kind === "propose" && !stream.isAsync ? 2 * stream.costMs : 0);
+  // The next command of an object shard starts before the previous one is committed, and blocks its answer.
+  const blockedMs = kind === "command" ? stream.costMs : 0;
+  // A large command of a leader on another host can enter a slow log ahead of the commands that wait for that log.
+  const large = all.filter((other) => other !== stream && other.bytes >= 1_000_000);
+  const overtakenMs = Math.max(0, ...large.map((other) => (1_000 * other.bytes) / resources.logBytesPerSecond));
   const travelMs = (open: number): number =>
     connectMs +
     discoveryMs +
     growthMs +
     bunchingMs +
+    blockedMs +
+    overtakenMs +
     sameObjectMs +
     commitMs -
     batchMsOf(resources) +
@@ -192,7 +199,11 @@ function canFillWindow(streams: readonly DrawnStream[]): boolean {
   const remote = streams.filter(({ clients }) => clients > 0);
   const open = remote.reduce((sum, { startsMs, clients }) => sum + startsMs.length / clients, 0);
   const window = streams.some(({ costMs }) => costMs >= 5) ? CLIENT_WINDOW.expensiveCalls : CLIENT_WINDOW.calls;
-  return streams.length > 1 && open > window / Math.max(...remote.map(({ clients }) => clients));
+  const openBytes = remote
+    .filter(({ shape }) => shape !== "open loop")
+    .reduce((sum, { startsMs, clients, bytes }) => sum + (bytes * startsMs.length) / clients, 0);
+  const isFull = open > window / Math.max(...remote.map(({ clients }) => clients)) || openBytes > CLIENT_WINDOW.bytes;
+  return streams.length > 1 && isFull;
 }
 
 /** A workload in which both model queues answer every call within 80 % of its timeout. */
