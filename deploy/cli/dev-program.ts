@@ -5,12 +5,12 @@
 import { appendFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { trackLoadedFiles } from "./dev/loaded-files.js";
-import { LOADED_LIST, POLL_MS } from "./dev/source-files.js";
+import { LOADED_FILES_LOG_NAME, POLL_MS } from "./dev/source-files.js";
 import { roleOf, startUp } from "./process/start-up.js";
 
 startUp(roleOf(process.argv.slice(2)));
 if (process.argv[2] === "nodehost") {
-  const list = join(dirname(process.argv[process.argv.indexOf("--config") + 1] ?? ""), LOADED_LIST);
+  const list = join(dirname(process.argv[process.argv.indexOf("--config") + 1] ?? ""), LOADED_FILES_LOG_NAME);
   const takeFiles = trackLoadedFiles();
   setInterval(() => {
     for (const file of takeFiles()) appendFileSync(list, `${JSON.stringify(file)}\n`);

@@ -5,10 +5,10 @@ import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/
 import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
 import { deriveControlTiming } from "../../shared/config/timing.js";
 import { withPortOf } from "../../shared/input/host-port.js";
-import { type FullSettings, portOf, type SingleSettings, securityOf } from "./settings.js";
+import { type FullSettings, portOf, type SingleProcessSettings, securityOf } from "./settings.js";
 
 /** The settings that mean the same for every host. */
-export type HostSettings = SingleSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
+export type HostSettings = SingleProcessSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
 
 /** The options that differ between a host that shares a process with its master and a host on a network. */
 export interface HostParts {

@@ -3,7 +3,7 @@
  * HTTP, so it must not return any secrets.
  */
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import type { Page } from "../../master/dashboard/index.js";
+import type { DashboardResponse } from "../../master/dashboard/index.js";
 import { checkAddress } from "../../nodehost/index.js";
 import { type HttpServer, isAllowedHostName, listen } from "../../shared/access/http.js";
 import { errorText } from "../../shared/errors.js";
@@ -20,13 +20,13 @@ export interface HttpOptions {
   /** Called before metrics are read, to update gauges. */
   readonly onScrape: () => unknown;
   /** Handles all other paths. Undefined: there are no further pages. */
-  readonly pages?: Pages;
+  readonly pages?: PageHandler;
   /** Names or `host:port` under which browsers may request pages, in addition to the host in `address`. */
   readonly names?: readonly string[];
 }
 
 /** Handles a request for a path that the HTTP server does not serve itself. */
-export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
+export type PageHandler = (request: IncomingMessage) => Promise<DashboardResponse | undefined>;
 
 /** The state of the process that runs the HTTP server. `defer` registers a step to run at shutdown. */
 export interface Lifecycle {
@@ -37,7 +37,7 @@ export interface Lifecycle {
 }
 
 /** The options of `startHttp`. */
-export interface ProcessHttp {
+export interface ProcessHttpOptions {
   /** Undefined: no HTTP server. */
   readonly address: string | undefined;
   readonly registry: Pick<ProcessMetrics, "scrape">;
@@ -46,7 +46,7 @@ export interface ProcessHttp {
   /** The reason why the process is still starting; empty if there is no particular one. */
   readonly whyStarting?: () => string;
   readonly onScrape: () => unknown;
-  readonly pages?: Pages;
+  readonly pages?: PageHandler;
   readonly names?: readonly string[];
 }
 
@@ -54,7 +54,7 @@ export interface ProcessHttp {
  * Starts the HTTP server of a process, which runs until everything else is closed. Resolves to the bound address, or ""
  * if there is no server.
  */
-export async function startHttp(lifecycle: Lifecycle, options: ProcessHttp): Promise<string> {
+export async function startHttp(lifecycle: Lifecycle, options: ProcessHttpOptions): Promise<string> {
   const { address, registry, onScrape, names = [] } = options;
   if (address === undefined) return "";
   const notReady = (): string =>

@@ -11,7 +11,7 @@ import { parseChangeLogSize } from "./change-log.js";
 import { MAIN } from "./names.js";
 import { changedImmutableOptions, checkOptions, type OpenDeploymentOptions } from "./open-options.js";
 import { openOrReuse, type ReusableDeployment } from "./reuse.js";
-import { type SingleSettings, securityOf } from "./settings.js";
+import { type SingleProcessSettings, securityOf } from "./settings.js";
 import { type SingleAddresses, startSingleProcess } from "./single.js";
 
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
@@ -60,7 +60,7 @@ export async function open(options: OpenDeploymentOptions): Promise<OpenDeployme
 
 async function openDeployment(
   options: OpenDeploymentOptions,
-  settings: SingleSettings,
+  settings: SingleProcessSettings,
   onClosed: () => void,
 ): Promise<ReusableDeployment<OpenDeployment & FeedClient>> {
   const {

@@ -223,7 +223,7 @@ function whyNotStarted({ master, host }: StartupContext, shardId: ShardId): stri
 }
 
 /** Describes the part of the keyspace `main` that is not running; empty if all its shards run. */
-export function whyIncomplete({ master, host }: StartupContext): string {
+export function whyKeyspaceIsIncomplete({ master, host }: StartupContext): string {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
   if (ranges === undefined) return `keyspace ${MAIN} does not exist`;
   const missing = ranges.filter(({ shardId }) => host.machineOf(shardId) === undefined).length;

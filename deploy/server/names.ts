@@ -10,7 +10,7 @@ export const SHARDS_MAX = 1_024;
  * Placeholder Raft address of the master and the host in a single-process deployment. They bind no Raft port, and
  * nobody can connect to this address.
  */
-export const SINGLE_RAFT_ADDRESS = "127.0.0.1:0";
+export const PLACEHOLDER_RAFT_ADDRESS = "127.0.0.1:0";
 /** Prefix of a module in the setting `apps`; see `mainAppArgument`. */
 export const MAIN_APP_PREFIX = `${MAIN}=`;
 

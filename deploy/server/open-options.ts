@@ -12,7 +12,7 @@ import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { CHANGE_LOG_SIZES, parseChangeLogSize } from "./change-log.js";
 import { SHARDS_MAX } from "./names.js";
-import { SINGLE_DEFAULTS, type SingleSettings } from "./settings.js";
+import { SINGLE_PROCESS_DEFAULTS, type SingleProcessSettings } from "./settings.js";
 
 /** Options of `open` that are settings of `drumline serve`, too, with the same names and meanings. */
 export interface OpenSettings {
@@ -136,7 +136,7 @@ const OPTIONS: OptionNames<OpenDeploymentOptions> = {
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Resolves to the settings among the options. Rejects with DL_ERR_INVALID_CONFIG, which lists all problems. */
-export async function checkOptions(options: OpenDeploymentOptions): Promise<SingleSettings> {
+export async function checkOptions(options: OpenDeploymentOptions): Promise<SingleProcessSettings> {
   if (typeof options !== "object" || options === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
   }
@@ -154,7 +154,7 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
   }
   problems.push(...mismatchesOf(new Set(given)));
   if (problems.length > 0) throw new OpError("DL_ERR_INVALID_CONFIG", problems.join("; "));
-  const { tlsDir, host = SINGLE_DEFAULTS.host } = options;
+  const { tlsDir, host = SINGLE_PROCESS_DEFAULTS.host } = options;
   // Absolute paths, because the application may change its working directory.
   const files = tlsDir === undefined ? {} : tlsFilesIn(resolve(tlsDir), host);
   const tokenFile = options.tokenFile && resolve(options.tokenFile);

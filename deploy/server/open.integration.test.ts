@@ -13,7 +13,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { writeServeFile } from "./directory.js";
 import { type OpenDeployment, type OpenDeploymentOptions, open } from "./index.js";
-import { SINGLE_DEFAULTS } from "./settings.js";
+import { SINGLE_PROCESS_DEFAULTS } from "./settings.js";
 import { masterSocketOf } from "./sockets.js";
 
 const Counter = defineObject("counter", {
@@ -216,5 +216,5 @@ test("wrong options are all named, before anything is created", async () => {
 
 test("open and serve have the same defaults", () => {
   const values: Readonly<Record<string, unknown>> = SCHEMAS.serve.parse({ data: "data" });
-  for (const [key, value] of Object.entries(SINGLE_DEFAULTS)) assert.equal(value, values[key], key);
+  for (const [key, value] of Object.entries(SINGLE_PROCESS_DEFAULTS)) assert.equal(value, values[key], key);
 });

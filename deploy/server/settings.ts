@@ -8,7 +8,7 @@ import type { MutualTls } from "../../shared/tls/index.js";
  * Keys of the settings that apply to a single-process deployment. The others concern NATS, Raft ports, or the choice
  * between hosts.
  */
-export const SINGLE_KEYS = [
+export const SINGLE_PROCESS_SETTING_KEYS = [
   ...([
     "deploymentId",
     "data",
@@ -41,15 +41,15 @@ export const SINGLE_KEYS = [
 type All = Omit<MasterConfig, "deploymentId"> & NodeHostConfig;
 
 /** Settings of a single-process deployment, already validated by the schemas. A missing setting has its default. */
-export type SingleSettings = { readonly data: string } & {
-  readonly [Key in Exclude<(typeof SINGLE_KEYS)[number], "data">]?: All[Key] | undefined;
+export type SingleProcessSettings = { readonly data: string } & {
+  readonly [Key in Exclude<(typeof SINGLE_PROCESS_SETTING_KEYS)[number], "data">]?: All[Key] | undefined;
 };
 
 /**
  * The defaults of the configuration schemas. They are repeated here because loading the schema library would take a
  * tenth of the start-up time.
  */
-export const SINGLE_DEFAULTS = {
+export const SINGLE_PROCESS_DEFAULTS = {
   host: "127.0.0.1",
   downAfter: 300_000,
   rttMs: 50,
@@ -62,18 +62,18 @@ export const SINGLE_DEFAULTS = {
 };
 
 /** Settings with all defaults filled in. */
-export type FullSettings = SingleSettings & Readonly<typeof SINGLE_DEFAULTS>;
+export type FullSettings = SingleProcessSettings & Readonly<typeof SINGLE_PROCESS_DEFAULTS>;
 
 /**
  * Offset of each port from the setting `ports`. `api` and `http` have the same offsets as on an ordinary host. The Raft
  * port is not bound.
  */
-export const SINGLE_PORTS = { api: 1, http: 2, admin: 3 } as const;
+export const SINGLE_PROCESS_PORT_OFFSETS = { api: 1, http: 2, admin: 3 } as const;
 
 /** Adds the defaults. */
-export function withDefaults(settings: SingleSettings): FullSettings {
+export function withDefaults(settings: SingleProcessSettings): FullSettings {
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
-  return { ...SINGLE_DEFAULTS, ...Object.fromEntries(given), data: settings.data };
+  return { ...SINGLE_PROCESS_DEFAULTS, ...Object.fromEntries(given), data: settings.data };
 }
 
 /** A TCP port: the address that others use, and the one to bind. */
@@ -84,13 +84,13 @@ export interface Port {
 
 /** Returns the addresses of the named port, or undefined if the settings do not open it. */
 export function portOf(
-  settings: SingleSettings & { readonly host: string },
-  name: keyof typeof SINGLE_PORTS | "objects",
+  settings: SingleProcessSettings & { readonly host: string },
+  name: keyof typeof SINGLE_PROCESS_PORT_OFFSETS | "objects",
 ): Port | undefined {
   const { host, listenHost = host, ports, apiAddress, httpAddress, objectsPort } = settings;
   const explicit = { api: apiAddress, http: httpAddress, admin: undefined, objects: undefined }[name];
   if (explicit !== undefined) return { address: explicit, listen: explicit };
-  const port = name === "objects" ? objectsPort : ports && ports + SINGLE_PORTS[name];
+  const port = name === "objects" ? objectsPort : ports && ports + SINGLE_PROCESS_PORT_OFFSETS[name];
   return port === undefined ? undefined : { address: hostPortText(host, port), listen: hostPortText(listenHost, port) };
 }
 
@@ -101,7 +101,7 @@ export interface Security {
 }
 
 /** Returns the TLS files and the token file of the settings, or undefined if no certificates are set. */
-export function securityOf(settings: SingleSettings): Security | undefined {
+export function securityOf(settings: SingleProcessSettings): Security | undefined {
   const {
     tlsCa: caFile,
     tlsCert: certFile,

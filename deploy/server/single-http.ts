@@ -23,7 +23,11 @@ export interface StartedParts {
 }
 
 /** Starts the HTTP server. Resolves to the server, and to an environment whose metrics it serves. */
-export async function startSingleHttp(port: Port, plain: Env, started: StartedParts): Promise<[HttpServer, Env]> {
+export async function startSingleProcessHttp(
+  port: Port,
+  plain: Env,
+  started: StartedParts,
+): Promise<[HttpServer, Env]> {
   const registry = new ProcessMetrics();
   const env = { ...plain, metrics: registry };
   const scrapes: MetricsScrapeState = {};

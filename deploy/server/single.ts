@@ -32,12 +32,19 @@ import {
   untilHostKnown,
   untilMasterLeads,
   waitForMainKeyspace,
-  whyIncomplete,
+  whyKeyspaceIsIncomplete,
 } from "./main-keyspace.js";
-import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
+import { MAIN, PLACEHOLDER_RAFT_ADDRESS } from "./names.js";
 import { noNetwork } from "./no-network.js";
 import { inProcessHostOf } from "./own-host.js";
-import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
+import {
+  type FullSettings,
+  portOf,
+  SINGLE_PROCESS_PORT_OFFSETS,
+  type SingleProcessSettings,
+  securityOf,
+  withDefaults,
+} from "./settings.js";
 import type { StartedParts } from "./single-http.js";
 import { makeSockets, type Sockets } from "./sockets.js";
 
@@ -51,8 +58,8 @@ const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;
 
 /** What `startSingleProcess` runs. */
-export interface SingleOptions {
-  readonly settings: SingleSettings;
+export interface SingleProcessOptions {
+  readonly settings: SingleProcessSettings;
   /** The apps that the host offers. If an app of objects is named `main`, the keyspace `main` is created for it. */
   readonly apps: readonly App[];
   readonly shards: number | "auto" | undefined;
@@ -96,7 +103,7 @@ export interface SingleProcessDeployment {
 }
 
 interface Context {
-  readonly options: SingleOptions;
+  readonly options: SingleProcessOptions;
   readonly settings: FullSettings;
   readonly env: Env;
   readonly bus: Bus;
@@ -110,7 +117,7 @@ interface Context {
  * Starts a single-process deployment. Resolves when the shards of the keyspace answer. If it rejects, everything is
  * closed again.
  */
-export async function startSingleProcess(options: SingleOptions): Promise<SingleProcessDeployment> {
+export async function startSingleProcess(options: SingleProcessOptions): Promise<SingleProcessDeployment> {
   const settings = withDefaults(options.settings);
   const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
   checkSettings(settings, env);
@@ -141,8 +148,11 @@ export async function startSingleProcess(options: SingleOptions): Promise<Single
 function checkSettings(settings: FullSettings, { logger }: Env): void {
   checkSchedules({ ...settings });
   const { ports = 0 } = settings;
-  if (ports + SINGLE_PORTS.admin > PORT_MAX) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", `ports is ${ports}, expected at most ${PORT_MAX - SINGLE_PORTS.admin}`);
+  if (ports + SINGLE_PROCESS_PORT_OFFSETS.admin > PORT_MAX) {
+    throw new OpError(
+      "DL_ERR_INVALID_CONFIG",
+      `ports is ${ports}, expected at most ${PORT_MAX - SINGLE_PROCESS_PORT_OFFSETS.admin}`,
+    );
   }
   const listening = (["api", "admin"] as const).flatMap((name) => portOf(settings, name)?.listen ?? []);
   const open = listening.filter((address) => !isLoopback(parseHostPort(address)?.host ?? ""));
@@ -212,7 +222,7 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
   const readiness = host.watchReadiness();
   started.notReady = () =>
     directoryFaultOf(host) ||
-    (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyIncomplete(starting) : ""));
+    (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyKeyspaceIsIncomplete(starting) : ""));
   const { backupDir: directory, backupSchedule: expression, backupKeep: keep, scrubSchedule: scrub } = settings;
   const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
   const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });
@@ -229,8 +239,8 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
 async function openHttp({ settings, env, cleanup, started }: Context): Promise<{ http: string | undefined; env: Env }> {
   const port = portOf(settings, "http");
   if (port === undefined) return { http: undefined, env };
-  const { startSingleHttp } = await import("./single-http.js");
-  const [server, measured] = await startSingleHttp(port, env, started);
+  const { startSingleProcessHttp } = await import("./single-http.js");
+  const [server, measured] = await startSingleProcessHttp(port, env, started);
   cleanup.add("HTTP port", server.close);
   return { http: withPortOf(port.address, server.address), env: measured };
 }
@@ -238,12 +248,12 @@ async function openHttp({ settings, env, cleanup, started }: Context): Promise<{
 async function openMaster(context: Context): Promise<{ master: Master; admin: string }> {
   const { options, settings, env, bus, deploymentId, sockets, cleanup, started } = context;
   const security = securityOf(settings);
-  const member = { replicaId: 1, raftAddress: SINGLE_RAFT_ADDRESS, apiAddress: sockets.master };
+  const member = { replicaId: 1, raftAddress: PLACEHOLDER_RAFT_ADDRESS, apiAddress: sockets.master };
   const master = await Master.open({
     env,
     bus,
     deploymentId,
-    raftAddress: SINGLE_RAFT_ADDRESS,
+    raftAddress: PLACEHOLDER_RAFT_ADDRESS,
     members: [member],
     isAlone: true,
     dataDir: servePaths(settings.data).master,
@@ -285,7 +295,7 @@ function openOwnHost(context: Context, leading: Promise<unknown>): Promise<NodeH
       env,
       deploymentId,
       dataDir: servePaths(settings.data).host,
-      raftAddress: SINGLE_RAFT_ADDRESS,
+      raftAddress: PLACEHOLDER_RAFT_ADDRESS,
       factories: { transport: noNetwork(leading) },
       apiAddress: port?.address ?? sockets.host,
       ...(port === undefined ? {} : { apiListenAddress: port.listen }),

@@ -63,6 +63,6 @@ interface HostStateRequest {
  * Requires the role admin for a forced removal of hosts, because the members on such a host count as lost, and the host
  * can never return. Throws DL_ERR_PERMISSION_DENIED.
  */
-export function checkForce({ wanted, force, dryRun }: HostStateRequest, { metadata }: CallContext): void {
+export function checkForcedRemovalRole({ wanted, force, dryRun }: HostStateRequest, { metadata }: CallContext): void {
   if (wanted === "removed" && force && !dryRun) demandRole(metadata, "admin", "removing hosts by force");
 }

@@ -13,13 +13,13 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import { GRPC_OPTIONS, type Handlers, MASTER_SERVICE, serve } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import { capacityNotes } from "../plan/index.js";
-import { collectKeyspaceStats, summaryOf } from "../views/keyspace-views.js";
+import { collectKeyspaceStats, keyspaceSummaryOf } from "../views/keyspace-views.js";
 import type { LeaderState } from "../views/leader-state.js";
 import { buildPlanReply } from "../views/plan-view.js";
 import { backupAndCertificateStatus } from "../views/protection.js";
 import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
 import { eventList, hostList, operationList, statusOf } from "../views/views.js";
-import { checkForce, MASTER_ROLES } from "./admin-permissions.js";
+import { checkForcedRemovalRole, MASTER_ROLES } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
 import { downloadBackup, getBackup, localMasterHandlers, runBackup } from "./backup-calls.js";
 import { listBackups, readBackup } from "./backup-files.js";
@@ -143,7 +143,9 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
       const capacity = own && (await master.slicer.run(capacityNotes(own.view, own.plan), "urgent"));
       const replacement = master.emptyMasters.waiting() || master.spares.waiting();
       const spares = { spares: master.spares.list(), replacement };
-      const keyspaces = own ? (await master.slicer.run(collectKeyspaceStats(own.view), "urgent")).map(summaryOf) : [];
+      const keyspaces = own
+        ? (await master.slicer.run(collectKeyspaceStats(own.view), "urgent")).map(keyspaceSummaryOf)
+        : [];
       return {
         ...statusOf(master, version, { leading: own, counts, capacity, why: "" }),
         natsServers,
@@ -229,7 +231,7 @@ function mutatingHandlers(
     updateShard: forwarder.atLeader(MASTER_SERVICE.updateShard, leading, (r, own) => updateShard(sure(own), own, r)),
     deleteShard: forwarder.atLeader(MASTER_SERVICE.deleteShard, leading, (r, own) => deleteShard(sure(own), r)),
     setHostState: async (request, context) => {
-      checkForce(request, context);
+      checkForcedRemovalRole(request, context);
       return await setAtLeader(request, context);
     },
     acknowledgeLoss: forwarder.atLeader(MASTER_SERVICE.acknowledgeLoss, leading, (r, own) =>

@@ -9,7 +9,7 @@ import { invalid } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { type AdoptEntry, compareMembership } from "../db/index.js";
+import { compareMembership, type ShardToAdopt } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type Audit, auditText } from "./audit.js";
@@ -62,7 +62,7 @@ export async function adoptShard(context: AdminContext, settings: ReplicaSetting
   return { adopted: adopted > 0, plan };
 }
 
-function checkMembers(view: PlanView, { shardId, membership }: AdoptEntry): void {
+function checkMembers(view: PlanView, { shardId, membership }: ShardToAdopt): void {
   for (const [replicaId, target] of membersOf(membership)) {
     if (view.db.hosts.get(target)?.removed === false) continue;
     const what = `replica ${replicaId} of shard ${shardId} is at ${target}, expected the id of a host`;
@@ -80,7 +80,7 @@ export function membersText(m: Membership): string {
  * Builds the record with which a shard is adopted, from the newest membership that any of its replicas reports. Returns
  * undefined if no report contains both a membership and an app.
  */
-export function buildAdoptEntry(view: PlanView, shardId: ShardId, settings: ReplicaSettings): AdoptEntry | undefined {
+export function buildAdoptEntry(view: PlanView, shardId: ShardId, settings: ReplicaSettings): ShardToAdopt | undefined {
   let best: { readonly membership: Membership; readonly app: string } | undefined;
   for (const { info } of view.reports.replicasOf(shardId)) {
     if (info?.membership === undefined || info.fault !== "" || info.membership.voters.size === 0) continue;

@@ -12,7 +12,7 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import { isBackupName, listStoredBackups, MANIFEST, STARTED_FILE_NAME } from "../backup/index.js";
+import { isBackupName, listStoredBackups, MANIFEST_FILE_NAME, STARTED_FILE_NAME } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
@@ -120,15 +120,18 @@ export async function readBackup(master: Master, request: ReadRequest) {
  * export, can be read.
  */
 export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
-  if (!path.isAbsolute(file) || ![MANIFEST, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))) {
+  if (
+    !path.isAbsolute(file) ||
+    ![MANIFEST_FILE_NAME, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))
+  ) {
     throw invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);
   }
   const read = async () => {
     const files = createRealFiles();
     if (!(await files.exists(file))) {
-      const run = path.resolve(file, path.basename(file) === MANIFEST ? ".." : "../..");
+      const run = path.resolve(file, path.basename(file) === MANIFEST_FILE_NAME ? ".." : "../..");
       const names = await files.list(run);
-      return { found: false, hasBackup: names.includes(MANIFEST) || names.includes(STARTED_FILE_NAME) };
+      return { found: false, hasBackup: names.includes(MANIFEST_FILE_NAME) || names.includes(STARTED_FILE_NAME) };
     }
     const handle = await files.open(file, { readOnly: true });
     const data = new Uint8Array(LIMITS.backupPieceBytes);

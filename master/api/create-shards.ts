@@ -73,7 +73,7 @@ export async function createShards(context: CreateContext, request: CreateReques
   const members = withDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
   checkKey(master.store.view(), request.key, shardRequests);
-  const reply: CreateReply = { shardIds: [], created: false, plan: quorumAdvice(members) };
+  const reply: CreateReply = { shardIds: [], created: false, plan: evenVoteCountWarnings(members) };
   if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), shardRequests, env), ...reply.plan] };
   const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
@@ -194,7 +194,7 @@ function membersProblem(members: ShardDefaults): string | undefined {
 }
 
 /** Warns about an even number of votes, which tolerates no more failures than one vote fewer. */
-export function quorumAdvice({ voters, witnesses }: Pick<ShardSpec, "voters" | "witnesses">): string[] {
+export function evenVoteCountWarnings({ voters, witnesses }: Pick<ShardSpec, "voters" | "witnesses">): string[] {
   const votes = voters + witnesses;
   if (votes % 2 === 1) return [];
   const survived = votes / 2 - 1;

@@ -38,9 +38,9 @@ import {
   type PlanView,
 } from "../plan/index.js";
 import type { LeaderState } from "../views/leader-state.js";
-import { stateOfShard } from "../views/shard-views.js";
+import { stateOfKeyspaceShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, chooseReplicaHosts, quorumAdvice, withDefaults } from "./create-shards.js";
+import { checkNewName, checkSpec, chooseReplicaHosts, evenVoteCountWarnings, withDefaults } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
@@ -81,7 +81,7 @@ export async function createKeyspace(
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
   }
   if (!known) checkExisting(view, request);
-  const plan = [...quorumAdvice(spec), ...describeDefaultAfterCreation(view.db, spec.name)];
+  const plan = [...evenVoteCountWarnings(spec), ...describeDefaultAfterCreation(view.db, spec.name)];
   if (!known && request.shardIds.length === 0) {
     const hostIds = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
@@ -250,7 +250,7 @@ function changeOfMembers(
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
   const risk = against === "" ? [] : [`${force ? "forced despite this risk" : "refused"}: ${against}`];
   const what = Object.entries(members).map(([field, value]) => `${field} ${JSON.stringify(value)}`);
-  const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...risk, ...quorumAdvice(spec)];
+  const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...risk, ...evenVoteCountWarnings(spec)];
   const reason = `${what.join(", ")}: ${auditText(request)}`;
   return { plan, command: { kind: "changeKeyspace", keyspace: name, members, reason } as const };
 }
@@ -315,7 +315,7 @@ function shown(leading: LeaderState, record: KeyspaceRecord) {
   const { app, voters, nonVotings, witnesses, placement } = spec;
   const copy = keyspaceRestoreStateOf(record, leading.view.db.shards);
   const shards = slotRangesOfKeyspace(record).map(([shardId, { firstSlot, lastSlot }]) => {
-    return { firstSlot, lastSlot, shardId, ...stateOfShard(leading, shardId) };
+    return { firstSlot, lastSlot, shardId, ...stateOfKeyspaceShard(leading, shardId) };
   });
   const members = { voters, nonVotings, witnesses, placement: [...placement] };
   return { name, app, ...members, shards, createdAtMs, copy, ...growthShown(leading.view, record) };

@@ -7,7 +7,7 @@ import { OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { AdoptEntry, HostRecord } from "../db/index.js";
+import type { HostRecord, ShardToAdopt } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { waitsText } from "../plan/index.js";
 import { buildAdoptEntry, membersText } from "./adopt-shard.js";
@@ -79,7 +79,7 @@ export async function confirmRecovery(context: AdminContext, settings: ReplicaSe
 }
 
 /** The facts that an operator should check before the confirmation. */
-function linesOf(view: PlanView, adopted: readonly AdoptEntry[]): string[] {
+function linesOf(view: PlanView, adopted: readonly ShardToAdopt[]): string[] {
   const { db, reports } = view;
   const known = [...db.shards.values()].filter((shard) => !shard.tombstone);
   const silent = silentHosts(view);
@@ -109,12 +109,12 @@ function unknownIds({ db, reports }: PlanView): Set<ShardId> {
   return new Set([...reports.shardIds()].filter((shardId) => db.shards.get(shardId) === undefined));
 }
 
-function idle(view: PlanView, adopted: readonly AdoptEntry[]): ShardId[] {
+function idle(view: PlanView, adopted: readonly ShardToAdopt[]): ShardId[] {
   const taken = new Set(adopted.map(({ shardId }) => shardId));
   return [...unknownIds(view)].filter((id) => !taken.has(id)).sort((a, b) => a - b);
 }
 
-function unknownShards(view: PlanView, settings: ReplicaSettings): AdoptEntry[] {
+function unknownShards(view: PlanView, settings: ReplicaSettings): ShardToAdopt[] {
   const entries = [...unknownIds(view)].flatMap((shardId) => buildAdoptEntry(view, shardId, settings) ?? []);
   return entries.sort((a, b) => a.shardId - b.shardId);
 }

@@ -28,7 +28,7 @@ import {
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { LeaderState } from "../views/leader-state.js";
-import { stateOfShard } from "../views/shard-views.js";
+import { stateOfKeyspaceShard } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, chooseReplicaHosts } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
@@ -178,7 +178,7 @@ function* firstPlaces(
 function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
   const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
   const voters = confirmed?.voters.size ?? 0;
-  const why = voters === 0 ? "its first replica does not lead yet" : stateOfShard(leading, shardId).reason;
+  const why = voters === 0 ? "its first replica does not lead yet" : stateOfKeyspaceShard(leading, shardId).reason;
   const waiting =
     voters >= spec.voters ? "" : `${voters} of ${pluralize(spec.voters, "voter")}${why === "" ? "" : `: ${why}`}`;
   const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";

@@ -13,7 +13,7 @@ import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkNotSplitSince, readManifest } from "../backup/index.js";
 import { checkSupported, findRetiringSplit, type MasterView } from "../db/index.js";
-import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestoreSpec } from "../plan/index.js";
+import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
@@ -32,7 +32,7 @@ type Uploaded = Partial<{ [Field in keyof Exported | "shardId"]: number | null }
 
 interface Restored {
   readonly shardId: ShardId;
-  readonly order: RestoreSpec;
+  readonly order: RestorePlan;
   readonly exported: Exported;
 }
 

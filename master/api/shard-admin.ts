@@ -12,7 +12,7 @@ import { checkNotHalfReplaced, forecastSpecChange, requestLeader, requestMove } 
 import type { LeaderState } from "../views/leader-state.js";
 import { shardDetails } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, quorumAdvice } from "./create-shards.js";
+import { checkNewName, checkSpec, evenVoteCountWarnings } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 import { checkNotInKeyspace } from "./keyspaces.js";
 
@@ -136,7 +136,7 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
   if (spec.name !== shard.spec.name) checkNewName(spec.name);
   const { lines, against } = forecastSpecChange(view, shard, spec);
   const isResized = spec.voters !== shard.spec.voters || spec.witnesses !== shard.spec.witnesses;
-  const advice = isResized ? quorumAdvice(spec) : [];
+  const advice = isResized ? evenVoteCountWarnings(spec) : [];
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   const explanation =
     against === "" ? lines : [...lines, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];

@@ -54,7 +54,7 @@ export interface BackupSummary {
 }
 
 /** The name of the file that holds a backup's manifest. */
-export const MANIFEST = "backup.json";
+export const MANIFEST_FILE_NAME = "backup.json";
 /** The file that says how many shards a backup should contain. It exists until the manifest is written. */
 export const STARTED_FILE_NAME = "started.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
@@ -80,7 +80,7 @@ export function writeManifest(files: Files, directory: string, manifest: Manifes
 }
 
 export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
-  await writeText(files, directory, MANIFEST, text);
+  await writeText(files, directory, MANIFEST_FILE_NAME, text);
   await files.remove(path.join(directory, STARTED_FILE_NAME));
 }
 
@@ -123,7 +123,7 @@ async function writeText(files: Files, directory: string, name: string, text: st
 
 /** Returns undefined if the backup has no readable manifest: it was interrupted, or is in progress. */
 export async function readManifest(files: Files, directory: string): Promise<BackupSummary | undefined> {
-  const bytes = await readWhole(files, path.join(directory, MANIFEST)).catch(() => undefined);
+  const bytes = await readWhole(files, path.join(directory, MANIFEST_FILE_NAME)).catch(() => undefined);
   return bytes && parseManifest(new TextDecoder().decode(bytes));
 }
 
@@ -182,7 +182,12 @@ export async function listStoredBackups(files: Files, directory: string, depth =
   const names = await files.list(directory);
   const present = names.filter((name) => /^shard-\d+$/.test(name));
   const name = path.basename(directory);
-  if (names.includes(MANIFEST) || names.includes(STARTED_FILE_NAME) || present.length > 0 || RUN_NAME.test(name)) {
+  if (
+    names.includes(MANIFEST_FILE_NAME) ||
+    names.includes(STARTED_FILE_NAME) ||
+    present.length > 0 ||
+    RUN_NAME.test(name)
+  ) {
     const manifest = await readManifest(files, directory);
     const isSaved = ({ shardId, error }: BackupEntry): boolean => error === "" && present.includes(exportName(shardId));
     const saved = manifest?.entries.filter(isSaved).length ?? present.length;

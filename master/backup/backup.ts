@@ -24,7 +24,7 @@ import { BackupHosts, type ExportSource, type PinnedSource } from "./backup-host
 import type { BackupEntry } from "./backup-runs.js";
 import { failIfOverlappedSplit, splitsBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
-import { type Cut, pinConsistentCut } from "./keyspace-cut.js";
+import { type ConsistentCutResult, pinConsistentCut } from "./keyspace-cut.js";
 import { keyspacesWithCrossShardMessages, type MessagingKeyspace } from "./linked-keyspaces.js";
 
 export interface BackupOptions {
@@ -256,7 +256,7 @@ async function saveWhenFree(
 async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
-  const cut: Cut<PinnedSource> = shardSupports(run.view().db.featureLevel, "holds")
+  const cut: ConsistentCutResult<PinnedSource> = shardSupports(run.view().db.featureLevel, "holds")
     ? await pinConsistentCut(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
     : { kind: "unsupported" };
   if (cut.kind === "pinned") {

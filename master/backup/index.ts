@@ -6,7 +6,7 @@ export {
   exportName,
   isBackupName,
   listStoredBackups,
-  MANIFEST,
+  MANIFEST_FILE_NAME,
   parseManifest,
   readManifest,
   STARTED_FILE_NAME,

@@ -41,7 +41,7 @@ export interface ConsistentCutCalls<P extends Pin> {
 }
 
 /** The result of `pinConsistentCut`. */
-export type Cut<P> =
+export type ConsistentCutResult<P> =
   /** Shards that contain no objects have no pin. The caller must close the pins. */
   | { readonly kind: "pinned"; readonly pins: ReadonlyMap<ShardId, P> }
   /** A shard does not use feature level 3 yet. */
@@ -68,7 +68,7 @@ export async function pinConsistentCut<P extends Pin>(
   port: ConsistentCutCalls<P>,
   shardIds: readonly ShardId[],
   holdMs: number,
-): Promise<Cut<P>> {
+): Promise<ConsistentCutResult<P>> {
   const id = env.random.hex(16);
   const beganMs = env.now();
   const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);

@@ -7,10 +7,10 @@ import { OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
-import { createDashboard, type Page } from "./index.js";
+import { createDashboard, type DashboardResponse } from "./index.js";
 
 const env = createRealEnv();
-const text = (page: Page | undefined): string => Buffer.from(page?.body ?? []).toString();
+const text = (page: DashboardResponse | undefined): string => Buffer.from(page?.body ?? []).toString();
 
 test("files are served with a policy that allows no other scripts; other paths are refused", async () => {
   const dashboard = createDashboard({ env, ask: async () => "{}" });

@@ -18,31 +18,31 @@ export interface DashboardOptions {
   /** Runs a dashboard query. Resolves to JSON, or to undefined while this master starts. Rejects with OpError. */
   readonly ask: (question: string) => Promise<string | undefined>;
   /** All masters known to this one, with the origins of their dashboards. Default: none. */
-  readonly masters?: () => readonly MasterPage[];
+  readonly masters?: () => readonly MasterDashboardAddress[];
 }
 
 /** Identifies a master, and says where its dashboard is served. */
-export interface MasterPage {
+export interface MasterDashboardAddress {
   readonly raftAddress: string;
   /** `http://host:port` */
   readonly origin: string;
 }
 
 /** An HTTP response of the dashboard: a static file, or the JSON answer to a query. */
-export interface Page {
+export interface DashboardResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array;
 }
 
 /** The parts of an HTTP request that the dashboard reads. */
-export interface PageRequest {
+export interface DashboardRequest {
   readonly url?: string | undefined;
   readonly headers: IncomingHttpHeaders;
 }
 
 /** Handles a GET request. Undefined: the page does not exist. */
-export type Dashboard = (request: PageRequest) => Promise<Page | undefined>;
+export type Dashboard = (request: DashboardRequest) => Promise<DashboardResponse | undefined>;
 
 const FRESH_MS = 500;
 const ANSWERS_MAX = 64;
@@ -81,7 +81,7 @@ const GUARDS = {
  * Returns the Content-Security-Policy. It allows only scripts, styles and data from this server, and no embedding in
  * frames. Pages may also check whether other masters are alive.
  */
-function policy(masters: readonly MasterPage[]): string {
+function policy(masters: readonly MasterDashboardAddress[]): string {
   const origins = masters.map(({ origin }) => origin).filter((origin) => PLAIN_ORIGIN.test(origin));
   return (
     `default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; ` +
@@ -119,10 +119,10 @@ export function createDashboard({ env, ask, masters = () => [] }: DashboardOptio
 interface Content {
   readonly bytes: Uint8Array;
   readonly headers: IncomingHttpHeaders;
-  readonly masters: readonly MasterPage[];
+  readonly masters: readonly MasterDashboardAddress[];
 }
 
-async function pageOf(status: number, type: string, { bytes, headers, masters }: Content): Promise<Page> {
+async function pageOf(status: number, type: string, { bytes, headers, masters }: Content): Promise<DashboardResponse> {
   const guards = { ...GUARDS, "content-security-policy": policy(masters) };
   const plain = { ...guards, "content-type": type, vary: "accept-encoding" };
   const takesGzip = /\bgzip\b/.test(String(headers["accept-encoding"] ?? ""));

@@ -31,7 +31,7 @@ import {
 } from "./shard-commands.js";
 import { BACKUP_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./state/backups.js";
 import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./state/keyspaces.js";
-import { type MasterReplacement, readReplacement, writeReplacement } from "./state/master-replacement.js";
+import { type MasterReplacement, readMasterReplacement, writeMasterReplacement } from "./state/master-replacement.js";
 import {
   type RecordVersion,
   readDefaults,
@@ -113,7 +113,7 @@ export type Command =
     }
   | { readonly kind: "updateSpec"; readonly shardId: ShardId; readonly spec: ShardSpec; readonly atMs: number }
   | { readonly kind: "tombstoneShard"; readonly shardId: ShardId; readonly reason: string; readonly atMs: number }
-  | { readonly kind: "confirmMembership"; readonly entries: readonly ConfirmEntry[]; readonly atMs: number }
+  | { readonly kind: "confirmMembership"; readonly entries: readonly MembershipToConfirm[]; readonly atMs: number }
   | {
       readonly kind: "openOperation";
       readonly operation: OperationKind;
@@ -170,7 +170,7 @@ export type Command =
   | SplitCommand;
 
 /** The membership that a shard's leader has reported, which is to be recorded as the shard's confirmed membership. */
-export interface ConfirmEntry {
+export interface MembershipToConfirm {
   readonly shardId: ShardId;
   readonly membership: Membership;
 }
@@ -341,7 +341,7 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
       return void w.u64(c.bytesPerSecond);
     case "setMasterReplacement":
       w.u8(c.replacement === undefined ? 0 : 1);
-      if (c.replacement !== undefined) writeReplacement(w, c.replacement);
+      if (c.replacement !== undefined) writeMasterReplacement(w, c.replacement);
       return;
   }
 }
@@ -437,7 +437,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
   setSnapshotRate: (r) => ({ kind: "setSnapshotRate", bytesPerSecond: r.u64() }),
   setMasterReplacement: (r) => ({
     kind: "setMasterReplacement",
-    replacement: r.bool() ? readReplacement(r) : undefined,
+    replacement: r.bool() ? readMasterReplacement(r) : undefined,
   }),
   ...BACKUP_READERS,
   ...RESTORED_KEYSPACE_READERS,

@@ -1,10 +1,10 @@
 /** Public interface of master/db: the replicated state of the master (shard 0), its commands, and its state machine. */
 
-export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
+export { type Command, decodeCommand, encodeCommand, type MembershipToConfirm, NEW_REPLICA } from "./commands.js";
 export { MasterDb } from "./machine.js";
-export type { AdoptEntry } from "./recovery-commands.js";
+export type { ShardToAdopt } from "./recovery-commands.js";
 export { type CommandResult, decodeResult } from "./result.js";
-export type { RecoverEntry } from "./shard-commands.js";
+export type { ShardToRecover } from "./shard-commands.js";
 export {
   applyBackupCommand,
   type BackupHistory,

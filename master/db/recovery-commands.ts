@@ -11,7 +11,7 @@ import { readList, readSpec, writeList, writeSpec } from "./state/records.js";
 import type { ShardSpec } from "./state/types.js";
 
 /** A shard that hosts report but shard 0 does not know, with the spec and the membership to record for it. */
-export interface AdoptEntry {
+export interface ShardToAdopt {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
   readonly membership: Membership;
@@ -24,7 +24,7 @@ export type RecoveryCommand =
    */
   | {
       readonly kind: "adoptShards";
-      readonly entries: readonly AdoptEntry[];
+      readonly entries: readonly ShardToAdopt[];
       readonly highestShardId: ShardId;
       readonly atMs: number;
     }

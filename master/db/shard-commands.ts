@@ -15,7 +15,7 @@ import {
 import type { ReplicaLocation, ShardSpec } from "./state/types.js";
 
 /** A shard to recover from one replica. */
-export interface RecoverEntry {
+export interface ShardToRecover {
   readonly shardId: ShardId;
   readonly survivor: ReplicaLocation;
   /** The confirmed membership for which the recovery was planned. */
@@ -30,7 +30,7 @@ export type ShardLifecycleCommand =
    */
   | {
       readonly kind: "recoverShards";
-      readonly entries: readonly RecoverEntry[];
+      readonly entries: readonly ShardToRecover[];
       readonly lostHosts: readonly HostId[];
       readonly reason: string;
       readonly atMs: number;

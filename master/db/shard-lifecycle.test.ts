@@ -9,12 +9,12 @@ import {
   encodeCommand,
   encodeSnapshot,
   type MasterState,
-  type RecoverEntry,
+  type ShardToRecover,
   SnapshotDecoder,
   stateHash,
 } from "./index.js";
 
-function recover(change: Partial<RecoverEntry> = {}): Command {
+function recover(change: Partial<ShardToRecover> = {}): Command {
   const entry = { shardId: 1, survivor: place(3, 3), lineage: 0, cci: 3, ...change };
   return { kind: "recoverShards", entries: [entry], lostHosts: ["h1", "h2", "gone"], reason: "fire", atMs: 50 };
 }
@@ -48,7 +48,7 @@ test("a recovery cancels planned operations, declares silent hosts as lost, and 
 
 test("refused without any change: outdated membership, non-member, witness, other disk, repeated request", () => {
   const state = withShard();
-  const refusals: readonly [Partial<RecoverEntry>, string][] = [
+  const refusals: readonly [Partial<ShardToRecover>, string][] = [
     [{ cci: 2 }, "DL_ERR_FENCED"],
     [{ lineage: 1 }, "DL_ERR_FENCED"],
     [{ shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND"],

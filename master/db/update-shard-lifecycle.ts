@@ -9,7 +9,7 @@
 import type { ShardId } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
 import { type CommandResult, ok, refused } from "./result.js";
-import type { RecoverEntry, ShardLifecycleCommand } from "./shard-commands.js";
+import type { ShardLifecycleCommand, ShardToRecover } from "./shard-commands.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import { updateHostRecord } from "./update-hosts.js";
@@ -80,7 +80,7 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
   return ok(entries.length);
 }
 
-function entryProblem(state: MasterState, entry: RecoverEntry): CommandResult | undefined {
+function entryProblem(state: MasterState, entry: ShardToRecover): CommandResult | undefined {
   const { shardId, survivor, lineage, cci } = entry;
   const shard = state.shards.get(shardId);
   if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);

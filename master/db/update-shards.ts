@@ -9,11 +9,11 @@
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { Command, ConfirmEntry } from "./commands.js";
+import type { Command, MembershipToConfirm } from "./commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { hasValidIdLength, isReplicaId, specProblem } from "./state/check.js";
 import { writeSpec } from "./state/records.js";
-import { endSplitOfDeleted } from "./state/split-outcome.js";
+import { updateSplitOfDeletedShard } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import type { ReplicaLocation, ShardRecord, ShardSpec } from "./state/types.js";
 import { moveOperationToHistory, newOperation } from "./update-operations.js";
@@ -137,7 +137,7 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
   if (operation !== undefined) {
     moveOperationToHistory(state, operation, { state: "canceled", note: "the shard is deleted", atMs: c.atMs });
   }
-  endSplitOfDeleted(state, c.shardId);
+  updateSplitOfDeletedShard(state, c.shardId);
   state.formerSlots.delete(c.shardId);
   state.putShard({ ...shard, tombstone: true, operationId: 0, failure: undefined });
   return ok(c.shardId);
@@ -147,7 +147,7 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
  * Records the memberships that leaders have reported, skipping outdated, unknown and invalid entries. The result's `id`
  * is the number of shards that were updated.
  */
-export function confirmMembership(state: MasterState, entries: readonly ConfirmEntry[]): CommandResult {
+export function confirmMembership(state: MasterState, entries: readonly MembershipToConfirm[]): CommandResult {
   let advanced = 0;
   for (const { shardId, membership } of entries) {
     const shard = state.shards.get(shardId);

@@ -10,7 +10,7 @@ import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { TrackedHost } from "./host.js";
 import { MachineTally } from "./machines.js";
-import { isLargeOutageShare } from "./outage.js";
+import { isWidespreadFailure } from "./outage.js";
 import type { DetectTiming } from "./timing.js";
 
 /** Records that the leaders on `reporter` have not heard from `target`. */
@@ -90,5 +90,5 @@ function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): b
     const isCounted = isStillReporting(host) && host.registered?.removed !== true;
     if (affected.has(host) || isCounted) tally.add(host.machine, affected.has(host));
   }
-  return isLargeOutageShare(tally);
+  return isWidespreadFailure(tally);
 }

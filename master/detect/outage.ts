@@ -35,7 +35,7 @@ const BACK_PART = 0.9;
  * True if so many machines are affected (`silent`) that they probably share a cause: at least half of them, or more
  * than a third of ten or more.
  */
-export function isLargeOutageShare({ hosts, silent }: OutageCounts): boolean {
+export function isWidespreadFailure({ hosts, silent }: OutageCounts): boolean {
   return (
     silent > 0 && (silent >= hosts * OBSERVE_PART || (hosts >= MANY_HOSTS && silent > hosts * OBSERVE_PART_OF_MANY))
   );
@@ -47,7 +47,7 @@ export class OutageGuard {
   /** Number of hosts when the outage began; undefined = no outage. */
   #hostsBefore: number | undefined;
   #backSinceMs: number | undefined;
-  /** The last time at which so many hosts were silent that `isLargeOutageShare` was true. */
+  /** The last time at which so many hosts were silent that `isWidespreadFailure` was true. */
   #largeAtMs = 0;
 
   constructor(timing: DetectTiming) {
@@ -61,7 +61,7 @@ export class OutageGuard {
    */
   update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
     const { hosts, silent } = counts;
-    const observe = isLargeOutageShare(counts);
+    const observe = isWidespreadFailure(counts);
     if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
       // The total may shrink during the outage, as hosts stop being expected, and new hosts may replace silent ones.

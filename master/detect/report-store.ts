@@ -97,7 +97,7 @@ interface HostEntry {
 }
 
 /** The parts of a shard record that also appear in host reports. */
-export type KnownShard = Pick<ShardRecord, "confirmed" | "spec">;
+export type ShardRecordParts = Pick<ShardRecord, "confirmed" | "spec">;
 
 const NO_HOSTS: readonly HostId[] = [];
 const NO_IDS: readonly ReplicaId[] = [];
@@ -122,14 +122,14 @@ export class ReportStore implements ReportView {
   #highestReplicaId = 0;
   readonly #heardMs: number;
   #changed = new Set<ShardId>();
-  readonly #known: (shardId: ShardId) => KnownShard | undefined;
+  readonly #known: (shardId: ShardId) => ShardRecordParts | undefined;
 
   /**
    * If a leader has not heard from a member for longer than `reportIntervalMs`, its shard counts as changed. `known`
    * looks up a shard's record in shard 0. It only serves to save memory: where a report equals the record, the store
    * keeps the record's objects instead of the report's.
    */
-  constructor(reportIntervalMs: number, known: (shardId: ShardId) => KnownShard | undefined = () => undefined) {
+  constructor(reportIntervalMs: number, known: (shardId: ShardId) => ShardRecordParts | undefined = () => undefined) {
     this.#heardMs = reportIntervalMs;
     this.#known = known;
   }

@@ -18,7 +18,7 @@ interface Period {
 }
 
 /** Copies the new events of shard 0 to the leading master's logger. */
-export class EventLog {
+export class EventLogger {
   readonly #logger: Pick<Logger, "info" | "warn" | "error">;
   /** Keyed by the kind of event. */
   readonly #periods = new Map<string, Period>();

@@ -17,7 +17,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
-import { FEATURE_LEVEL, HOSTS_LEVEL_MIN } from "../../shared/types/features.js";
+import { FEATURE_LEVEL, FIRST_LEVEL_REQUIRING_HOSTS } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   decodeDiscoverRequest,
@@ -113,7 +113,9 @@ export class Ingest {
    * level is limited if such a host of an older version was heard in the last `withinMs`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
-    return this.#options.env.now() - this.#olderUnreportedMs < withinMs ? HOSTS_LEVEL_MIN - 1 : FEATURE_LEVEL;
+    return this.#options.env.now() - this.#olderUnreportedMs < withinMs
+      ? FIRST_LEVEL_REQUIRING_HOSTS - 1
+      : FEATURE_LEVEL;
   }
 
   start(): void {

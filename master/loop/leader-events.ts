@@ -11,7 +11,7 @@ const PERIOD_MS_MAX = 60_000;
 const SHARDS_SHOWN = 10;
 
 /** Creates the events for the leader transfers that the masters start by themselves. */
-export class LeaderEvents {
+export class LeaderTransferEvents {
   /** The reason of each transfer that has no event yet. */
   readonly #pending = new Map<ShardId, string>();
   /**

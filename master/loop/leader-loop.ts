@@ -29,14 +29,14 @@ import {
 } from "../plan/index.js";
 import type { BootstrapGuard } from "./bootstrap-guard.js";
 import { EventDetector } from "./event-detector.js";
-import { EventLog } from "./event-log.js";
-import { LeaderEvents } from "./leader-events.js";
+import { EventLogger } from "./event-log.js";
+import { LeaderTransferEvents } from "./leader-events.js";
 import { type Fence, LeadershipProof } from "./leadership-proof.js";
 import { InitialReportPhase } from "./report-intake.js";
 import type { Dispatcher } from "./request-dispatch.js";
 import { RequestedLeaders } from "./requested-leaders.js";
 
-export interface LoopOptions {
+export interface LeaderLoopOptions {
   readonly env: Env;
   readonly slicer: Pick<TimeSlicer, "run">;
   readonly store: Pick<Store, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
@@ -92,7 +92,7 @@ const FOUNDING_MS = 100;
 const COMMITS_AT_ONCE = 256;
 
 export class LeaderLoop {
-  readonly #options: LoopOptions;
+  readonly #options: LeaderLoopOptions;
   readonly #leadershipProof: LeadershipProof;
   #timer: TimerHandle | undefined;
   #soon: TimerHandle | undefined;
@@ -106,8 +106,8 @@ export class LeaderLoop {
   #notInitialised = "";
   #balanceUntilMs = Number.POSITIVE_INFINITY;
   readonly #eventDetector = new EventDetector();
-  readonly #leaderEvents = new LeaderEvents();
-  readonly #log: EventLog;
+  readonly #leaderEvents = new LeaderTransferEvents();
+  readonly #log: EventLogger;
   readonly #dirtyShards = new DirtyShards();
   #spread = new VoterSpreadTracker();
   #spreading: Promise<void> | undefined;
@@ -123,10 +123,10 @@ export class LeaderLoop {
    */
   #plansAgainSoon = false;
 
-  constructor(options: LoopOptions) {
+  constructor(options: LeaderLoopOptions) {
     this.#options = options;
     this.#leadershipProof = new LeadershipProof(options);
-    this.#log = new EventLog(options.env.logger);
+    this.#log = new EventLogger(options.env.logger);
     this.#requestedLeaders = new RequestedLeaders(options.env);
   }
 

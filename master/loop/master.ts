@@ -53,7 +53,7 @@ import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
-import { grpcStateSource, Scrubber, type StateSource } from "./scrub.js";
+import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrub.js";
 import { MasterSelfMonitor } from "./self-watch.js";
 import { type ProbeSilentHost, probeHostOverApi, SilentHostProber } from "./silent-hosts.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
@@ -118,7 +118,7 @@ export interface MasterOptions {
   /** Replaces disk, log, network and metrics of the replica of shard 0. */
   readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics">;
   /** For tests: replaces the gRPC calls that read state hashes. */
-  readonly states?: StateSource;
+  readonly states?: ScrubHostCalls;
   /** For tests: replaces the gRPC calls that probe silent hosts. */
   readonly askHost?: ProbeSilentHost;
   /** For tests: replaces the gRPC calls that move leaders off silent hosts. */
@@ -251,7 +251,7 @@ export class Master {
     this.#kept = new DivergedReplicaBackups({ env, store, access, view, dataDir, raftAddress, files });
     const commit = (command: Command): Promise<number> =>
       command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
-    this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? grpcStateSource(access) });
+    this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? grpcScrubHostCalls(access) });
     this.#watch = selfMonitorOf(this.options, detector, replicaId, poke);
     this.#ingest = new Ingest({
       ...parts,

@@ -6,7 +6,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { World } from "../../test/sim/planner/planner-world.js";
 import type { Command } from "../db/index.js";
-import { Scrubber, type StateSource } from "./scrub.js";
+import { Scrubber, type ScrubHostCalls } from "./scrub.js";
 
 interface Rig {
   readonly world: World;
@@ -45,7 +45,7 @@ function rig(shards: number, stateOf: StateOf, dataOf = (_replicaId: number): st
     const host = world.hosts.get(apiAddress.split(":")[0] ?? "");
     return [...(host?.replicas.get(shardId)?.keys() ?? [])][0] ?? 0;
   };
-  const source: StateSource = {
+  const source: ScrubHostCalls = {
     async mark(_api, shardId) {
       open.set(shardId, 3);
       made.busiest = Math.max(made.busiest, open.size);

@@ -26,7 +26,7 @@ import { compareStateHashes, type PlanView, type ReplicaStateHash, type StateHas
 const CALL_MS = 5_000;
 
 /** The calls that a scrub makes to hosts, which are identified by API address. They reject with OpError. */
-export interface StateSource {
+export interface ScrubHostCalls {
   mark(apiAddress: string, shardId: ShardId): Promise<Index>;
   stateAt(
     apiAddress: string,
@@ -49,7 +49,7 @@ export interface ScrubOptions {
   /** Undefined while this master does not lead. */
   readonly view: () => PlanView | undefined;
   readonly commit: (command: Command) => Promise<unknown>;
-  readonly source: StateSource;
+  readonly source: ScrubHostCalls;
 }
 
 export interface ScrubFinding {
@@ -386,7 +386,7 @@ function apiOf(view: PlanView, hostId: HostId): string | undefined {
 }
 
 /** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */
-export function grpcStateSource(access: ClientAccess | Access): StateSource {
+export function grpcScrubHostCalls(access: ClientAccess | Access): ScrubHostCalls {
   const call = async <T>(apiAddress: string, ask: (client: HostClient) => Promise<T>): Promise<T> => {
     const client = new HostClient(apiAddress, access);
     try {

@@ -16,7 +16,7 @@ export interface UnverifiedSender {
 }
 
 /** The options of `UnverifiedSenders`. */
-export interface UnverifiedOptions {
+export interface UnverifiedSendersOptions {
   readonly env: Pick<Env, "now">;
   readonly deploymentId: number;
   readonly reportIntervalMs: number;
@@ -25,13 +25,13 @@ export interface UnverifiedOptions {
 const LISTED_MS = 60_000;
 
 export class UnverifiedSenders {
-  readonly #env: UnverifiedOptions["env"];
+  readonly #env: UnverifiedSendersOptions["env"];
   readonly #listedMs: number;
   readonly #hostIdOf: ReadonlyMap<string, (payload: Uint8Array) => string>;
   /** Ordered by the time of each sender's latest unverified message, oldest first. */
   readonly #senders = new Map<string, { readonly reason: string; readonly atMs: TimeMs }>();
 
-  constructor({ env, deploymentId, reportIntervalMs }: UnverifiedOptions) {
+  constructor({ env, deploymentId, reportIntervalMs }: UnverifiedSendersOptions) {
     this.#env = env;
     this.#listedMs = Math.max(LISTED_MS, 3 * reportIntervalMs);
     this.#hostIdOf = new Map([

@@ -6,7 +6,7 @@
  * so masters of older versions cannot take part afterwards (master-builds.ts).
  */
 import type { Logger } from "../../shared/env/env.js";
-import { HOSTS_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
+import { FIRST_LEVEL_REQUIRING_HOSTS, versionOfLevel } from "../../shared/types/features.js";
 import { featureLevelNoteLines, type PlanView } from "../plan/index.js";
 import type { MasterState } from "./master-members.js";
 import type { Store } from "./store.js";
@@ -32,7 +32,7 @@ export async function raiseFeatureLevel(
   const level = Math.min(commonFeatureLevel(members), hostsLevel);
   if (level <= store.view().featureLevel) return;
   await store.raiseFeatureLevel(level);
-  const who = level < HOSTS_LEVEL_MIN ? "masters" : "masters and hosts";
+  const who = level < FIRST_LEVEL_REQUIRING_HOSTS ? "masters" : "masters and hosts";
   const text = `feature level ${level} is in force: ${who} need version ${versionOfLevel(level)} or later`;
   const event = { kind: "appendEvent", severity: "info", event: "masters.level" } as const;
   await store.commit({ ...event, subject: "", text, atMs: wallClockMs });

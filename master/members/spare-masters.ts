@@ -121,7 +121,7 @@ function freeSpares(membership: Membership, spares: readonly string[]): string[]
  * True if the promotion of a spare must wait, because it would raise the quorum while a voter is silent. That voter
  * either returns or is removed first. A new leader has to wait `deadMs` again before it considers the voter dead.
  */
-export function isPromotionEarly(info: ClusterInfo): boolean {
+export function mustDelayPromotion(info: ClusterInfo): boolean {
   return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
 }
 
@@ -158,7 +158,7 @@ export class SpareMasters {
     for (const [replicaId, raftAddress] of info.membership?.nonVotings ?? []) {
       const silent = silentVoters(info).join(", ");
       if (!isCaughtUp(info, replicaId)) texts.push(`waiting for the master at ${raftAddress} to start and catch up`);
-      else if (isPromotionEarly(info))
+      else if (mustDelayPromotion(info))
         texts.push(`${raftAddress} becomes a voter when master ${silent} is back or removed`);
     }
     if (dead === undefined) return texts.join("; ");
@@ -175,7 +175,7 @@ export class SpareMasters {
   async advance(): Promise<void> {
     const { store, spares } = this.#options;
     await this.#replace();
-    await promoteMasters(store, (info, raftAddress) => !(spares.includes(raftAddress) && isPromotionEarly(info)));
+    await promoteMasters(store, (info, raftAddress) => !(spares.includes(raftAddress) && mustDelayPromotion(info)));
   }
 
   #isRecent(times: ReadonlyMap<string, TimeMs>, raftAddress: string, withinMs: number): boolean {

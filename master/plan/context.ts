@@ -8,7 +8,7 @@ import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, stepTargetOf } from "../db/index.js";
 import { CurrentReports, type HostView, type LeaderClaim } from "../detect/index.js";
-import { type RetiredCounts, retiredCounts } from "./balance/retired-counts.js";
+import { type RetiredShardCounts, retiredCounts } from "./balance/retired-counts.js";
 import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
 import { makesNoProgress } from "./member-condition.js";
 import { PassMemory } from "./memory.js";
@@ -56,7 +56,7 @@ export class PlanContext {
   #hosts: readonly HostRecord[] | undefined;
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
   #additions: ReplicaAdditions | undefined;
-  #retired: RetiredCounts | undefined;
+  #retired: RetiredShardCounts | undefined;
   #restraints: readonly PlanningRestriction[] | undefined;
   /** The number of repairs in flight, and their total weight. */
   repairsOpen = 0;
@@ -262,7 +262,7 @@ export class PlanContext {
     return reported - (this.#retiredCounts.leaders.get(hostId) ?? 0) + (this.#leadersGiven.get(hostId) ?? 0);
   }
 
-  get #retiredCounts(): RetiredCounts {
+  get #retiredCounts(): RetiredShardCounts {
     this.#retired ??= retiredCounts(this.view.db, this.current);
     return this.#retired;
   }

@@ -8,7 +8,7 @@
 import type { HostId } from "../../shared/types/ids.js";
 import type { ShardSpec } from "../db/index.js";
 import type { PlanContext } from "./context.js";
-import { isTooOld } from "./host-levels.js";
+import { isHostTooOld } from "./host-levels.js";
 import type { MemberFacts } from "./member-facts.js";
 import { matchesHostFilters } from "./placement/placement-rules.js";
 import type { ShardFacts } from "./shard-facts.js";
@@ -109,7 +109,7 @@ export function leaderCandidatePenalty(
 /** True if the host is healthy and in service, so that optional moves may give it replicas and leaders. */
 export function isHostInService(ctx: PlanContext, hostId: HostId): boolean {
   if (ctx.view.db.hosts.get(hostId)?.admitted !== true || ctx.host(hostId)?.state === "Isolated") return false;
-  return !isTooOld(ctx.view, hostId) && ctx.steadyDataSet(hostId) !== undefined && !ctx.isAvoided(hostId);
+  return !isHostTooOld(ctx.view, hostId) && ctx.steadyDataSet(hostId) !== undefined && !ctx.isAvoided(hostId);
 }
 
 /** True if the shard has no rule for leaders, or the host matches it. */

@@ -151,7 +151,7 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
 }
 
 /** The predicted effect of giving a shard another spec. */
-export interface ChangeForecast {
+export interface SpecChangeForecast {
   readonly lines: readonly string[];
   /** Why the new spec cannot be fulfilled; empty if it can. */
   readonly against: string;
@@ -160,7 +160,7 @@ export interface ChangeForecast {
 const ORDERED = { avoid: "", limited: false, mark: "order" } as const;
 
 /** Predicts which members would be added, moved and removed if the shard were given this spec. */
-export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): ChangeForecast {
+export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): SpecChangeForecast {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const { shardId, confirmed } = shard;
   if (confirmed === undefined) return { lines: ["after it has been created"], against: "" };

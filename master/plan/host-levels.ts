@@ -1,5 +1,5 @@
 /**
- * Derives from the versions of the hosts how high the feature level may rise. From HOSTS_LEVEL_MIN on, a level must be
+ * Derives from the versions of the hosts how high the feature level may rise. From FIRST_LEVEL_REQUIRING_HOSTS on, a level must be
  * supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries of object shards
  * that it does not understand, and could then become the leader with a stale state.
  *
@@ -10,7 +10,7 @@
  */
 import {
   FEATURE_LEVEL,
-  HOSTS_LEVEL_MIN,
+  FIRST_LEVEL_REQUIRING_HOSTS,
   PEER_LEVEL_MIN,
   peerTooOldMessage,
   versionOfLevel,
@@ -21,7 +21,7 @@ import type { PlanView } from "./types.js";
 export type FeatureLevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
 /** The highest feature level that concerns only the masters, and that therefore works with hosts of any version. */
-const ANY_HOST = HOSTS_LEVEL_MIN - 1;
+const ANY_HOST = FIRST_LEVEL_REQUIRING_HOSTS - 1;
 const NAMED_MAX = 5;
 
 /**
@@ -40,7 +40,7 @@ export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
 /**
  * True if the host's version is below the current feature level, or outside the upgrade window. Its peers refuse it.
  */
-export function isTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
+export function isHostTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
   return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);
 }
 
@@ -51,7 +51,7 @@ export function isTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boo
 export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): string {
   const { db, reports } = view;
   const report = reports.of(hostId);
-  if (isTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
+  if (isHostTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
     if (db.featureLevel < PEER_LEVEL_MIN) return `too old: it ${peerTooOldMessage(report?.version)}`;
     const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;

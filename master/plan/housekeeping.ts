@@ -18,16 +18,16 @@ import type { PlannedAction } from "./types.js";
 import type { Wait, ZombieKeptReason } from "./waits.js";
 
 /** The result of a rule that needs no operation: its actions, their descriptions for the status, and its waits. */
-export interface Housekeeping {
+export interface HousekeepingResult {
   readonly actions: readonly PlannedAction[];
   readonly doing: readonly string[];
   readonly waiting: readonly Wait[];
 }
 
-export const NO_HOUSEKEEPING: Housekeeping = { actions: [], doing: [], waiting: [] };
+export const NO_HOUSEKEEPING: HousekeepingResult = { actions: [], doing: [], waiting: [] };
 
 /** Restarts members that do not run although their host is alive and has their data. */
-export function planReplicaRestarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
+export function planReplicaRestarts(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: Wait[] = [];
@@ -97,7 +97,7 @@ export function buildRetriedRequest(
 }
 
 /** Stops and removes replicas that a host runs or stores, but that are not members. */
-export function planZombieRemovals(ctx: PlanContext, shard: ShardRecord): Housekeeping {
+export function planZombieRemovals(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
   const waiting: Wait[] = [];

@@ -13,18 +13,18 @@ export { removalInMs } from "./dead-hosts.js";
 export { DirtyShards } from "./dirty-shards.js";
 export { explainBrokenLinks, explainFailedTargetHosts, explainShard, explainSlowHosts } from "./explain.js";
 export {
-  type ChangeForecast,
   type DrainForecast,
   forecastDrain,
   forecastQuorumLoss,
   forecastSpecChange,
+  type SpecChangeForecast,
 } from "./forecast.js";
 export { NO_MEMORY, type PlanMemory } from "./memory.js";
 export { rulesProblem, usesPlannerModule } from "./placement/placement-rules.js";
 export { capacityWarning } from "./placement/resources.js";
 export { VoterSpreadTracker } from "./placement/spread.js";
 export { plan, planHostRecordUpdates, planIncrementally } from "./plan.js";
-export { EXPORT_DIRECTORY_PATTERN, planRestore, type RestoreSpec } from "./repair/restore.js";
+export { EXPORT_DIRECTORY_PATTERN, planRestore, type RestorePlan } from "./repair/restore.js";
 export { compareStateHashes, type ReplicaStateHash, type StateHashVerdict } from "./repair/state-verdict.js";
 export {
   assessShardLossById,
@@ -36,7 +36,7 @@ export {
   silentMemberHosts,
 } from "./repair/survivors.js";
 export { findReplacementHosts } from "./replacement-hosts.js";
-export { countOversized, firstShardCount, largeShards } from "./split/auto-shards.js";
+export { countOversizedShards, firstShardCount, largeShardWarnings } from "./split/auto-shards.js";
 export { explainGrowth, forecastGrowth, planRequestedSplit } from "./split/growth.js";
 export { findUnrecordedSplitParent } from "./split/unknown-split.js";
 export {

@@ -20,7 +20,7 @@ import { type MemberCondition, makesNoProgress } from "./member-condition.js";
 import type { ProgressRecord } from "./memory.js";
 import {
   checkProgress,
-  isUnderOverload,
+  isMemberOrLeaderOverloaded,
   keepProgress,
   type ProgressProblem,
   trackProgress,
@@ -354,7 +354,7 @@ function trackApplyTrouble(
   // Do not replace a slow leader: if the load of leading makes it slow, the next leader would be just as slow.
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
   // Under overload some replica is always the slowest, and copying the shard would only add to the load.
-  if (kind === "slow" && !timers.wasRunning("overdue") && isUnderOverload(ctx, hostId, leader)) return false;
+  if (kind === "slow" && !timers.wasRunning("overdue") && isMemberOrLeaderOverloaded(ctx, hostId, leader)) return false;
   if (!timers.hasLasted("troubled", ctx.view.config.timing.downMs)) return false;
   timers.run("overdue");
   ctx.markUnhealthyReplica(hostId);

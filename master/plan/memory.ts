@@ -13,7 +13,7 @@ import type { ResourceName } from "./placement/resources.js";
 import { NO_WAITS, type Wait } from "./waits.js";
 
 /** Why the planner transfers a shard's leadership before it takes the next step. */
-export type TransferPurpose = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
+export type StepTransferReason = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
 type ClusterTimer = "calm" | "loadUneven";
 type ClusterCooldown = "balanceRound" | "smallMoves" | "leaderRound" | "hotLeaderMoved" | "hotFollowerMoved";
@@ -28,7 +28,7 @@ type HostTimer =
   | `${ResourceName}Short`;
 type HostCooldown = "sick";
 
-type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | TransferPurpose;
+type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | StepTransferReason;
 type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";
 type ShardTimer = OperationTimer | SplitTimer | "queued" | "retryDelay" | "moduleRetryDelay" | "withoutData";
 type ShardCooldown = "leaderChosen";
@@ -189,7 +189,7 @@ export const NO_MEMORY: PlanMemory = {
 };
 
 /** The timers of one owner (the cluster, a host, a shard or a member) during a planning pass. */
-export class OwnerTimers<Name extends string> {
+export class ConditionTimers<Name extends string> {
   readonly #nowMs: number;
   readonly #last: Readonly<Timers<Name>> | undefined;
   /**
@@ -231,7 +231,7 @@ export class OwnerTimers<Name extends string> {
 
 /** Reads the memory of the last pass, and builds the memory for the next one. */
 export class PassMemory {
-  readonly cluster: OwnerTimers<ClusterTimer>;
+  readonly cluster: ConditionTimers<ClusterTimer>;
   leaderBalance: LeaderBalanceMemory;
   replicaWaits = NO_WAITS;
   readonly #last: PlanMemory;
@@ -249,20 +249,20 @@ export class PassMemory {
     this.#nowMs = nowMs;
     this.#coolMs = coolMs;
     this.leaderBalance = last.leaderBalance;
-    this.cluster = new OwnerTimers(nowMs, last.cluster, () => this.#cluster);
+    this.cluster = new ConditionTimers(nowMs, last.cluster, () => this.#cluster);
   }
 
-  host(hostId: HostId): OwnerTimers<HostTimer> {
-    return new OwnerTimers(this.#nowMs, this.#last.hosts.get(hostId), () => getOrAdd(this.#hosts, hostId, {}));
+  host(hostId: HostId): ConditionTimers<HostTimer> {
+    return new ConditionTimers(this.#nowMs, this.#last.hosts.get(hostId), () => getOrAdd(this.#hosts, hostId, {}));
   }
 
-  shard(shardId: ShardId): OwnerTimers<ShardTimer> {
-    return new OwnerTimers(this.#nowMs, this.#last.shards.get(shardId)?.timers, () => this.#shard(shardId).timers);
+  shard(shardId: ShardId): ConditionTimers<ShardTimer> {
+    return new ConditionTimers(this.#nowMs, this.#last.shards.get(shardId)?.timers, () => this.#shard(shardId).timers);
   }
 
-  member(shardId: ShardId, replicaId: ReplicaId): OwnerTimers<MemberTimer> {
+  member(shardId: ShardId, replicaId: ReplicaId): ConditionTimers<MemberTimer> {
     const last = this.#last.shards.get(shardId)?.members?.get(replicaId);
-    return new OwnerTimers(this.#nowMs, last?.timers, () => this.#member(shardId, replicaId).timers);
+    return new ConditionTimers(this.#nowMs, last?.timers, () => this.#member(shardId, replicaId).timers);
   }
 
   lastProgress(shardId: ShardId, replicaId: ReplicaId): ProgressRecord | undefined {

@@ -14,7 +14,7 @@
 
 import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { type Command, type ConfirmEntry, isReplicaId, openSplits } from "../db/index.js";
+import { type Command, isReplicaId, type MembershipToConfirm, openSplits } from "../db/index.js";
 import { transferRequestedLeaders } from "./admin/leader-move.js";
 import { followPlannerModule } from "./admin/planner-moves.js";
 import { balanceLeaders } from "./balance/balance-leaders.js";
@@ -196,7 +196,7 @@ function replicaIds(view: PlanView): PlannedAction[] {
 }
 
 function confirms(ctx: PlanContext, passes: readonly ShardCheckResult[]): PlannedAction[] {
-  const entries = passes.map((p) => p.confirm).filter((e): e is ConfirmEntry => e !== undefined);
+  const entries = passes.map((p) => p.confirm).filter((e): e is MembershipToConfirm => e !== undefined);
   const actions: PlannedAction[] = [];
   for (let at = 0; at < entries.length; at += CONFIRM_BATCH) {
     const batch = entries.slice(at, at + CONFIRM_BATCH);

@@ -3,7 +3,7 @@
  * (member-facts.ts). All decisions about a shard are based on them.
  */
 
-import { isFenced } from "../../shared/codec/older-peers.js";
+import { isFencedFault } from "../../shared/codec/older-peers.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import { compareMembership, type Operation, type ShardRecord } from "../db/index.js";
@@ -90,7 +90,7 @@ function inconsistency(leader: LeaderClaim | undefined, m: Membership, members: 
   }
   const faults = new Map<string, number>();
   for (const { condition, fault } of members) {
-    if (condition !== "faulty" || !isFenced(fault)) continue;
+    if (condition !== "faulty" || !isFencedFault(fault)) continue;
     const count = (faults.get(fault) ?? 0) + 1;
     if (count > 1) {
       const cause = `two replicas failed in the same way (${fault}): an entry no replica can apply`;

@@ -6,10 +6,10 @@
 
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { type ConfirmEntry, isRestoring, type Operation, type ShardRecord } from "../db/index.js";
+import { isRestoring, type MembershipToConfirm, type Operation, type ShardRecord } from "../db/index.js";
 import { planLeaderEvacuation } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
-import { type Housekeeping, NO_HOUSEKEEPING, planReplicaRestarts, planZombieRemovals } from "./housekeeping.js";
+import { type HousekeepingResult, NO_HOUSEKEEPING, planReplicaRestarts, planZombieRemovals } from "./housekeeping.js";
 import { filterText, labelOf, matchesHostFilters } from "./placement/placement-rules.js";
 import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
 import { lagText, recordBrokenLinks } from "./repair/lagging.js";
@@ -31,7 +31,7 @@ export interface ShardCheckResult {
   readonly shard: ShardRecord;
   readonly facts: ShardFacts | undefined;
   readonly status: ShardStatus;
-  readonly confirm: ConfirmEntry | undefined;
+  readonly confirm: MembershipToConfirm | undefined;
   readonly creates: readonly PlannedAction[];
   readonly restarts: readonly PlannedAction[];
   readonly continues: readonly PlannedAction[];
@@ -142,7 +142,7 @@ function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolea
 function passUnreported(
   ctx: PlanContext,
   shard: ShardRecord,
-  { actions, doing, waiting }: Housekeeping,
+  { actions, doing, waiting }: HousekeepingResult,
 ): ShardCheckResult {
   const isLed = hasLeader(ctx, shard);
   const status: ShardStatus = {
@@ -156,7 +156,7 @@ function passUnreported(
   return { shard, status, ...NOTHING, restarts: actions };
 }
 
-function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeeping): ShardCheckResult {
+function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: HousekeepingResult): ShardCheckResult {
   const left = ctx.view.reports.replicasOf(shard.shardId).length > 0;
   const health: ShardHealth = left ? "deleting" : "deleted";
   const doing = clearing.doing.join("; ");
@@ -175,7 +175,11 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
  * Returns the membership to record in shard 0, if a current report of a leader has a newer one. The confirmed
  * membership changes in no other way, and never goes back (simulator invariant M6).
  */
-function toConfirm(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefined): ConfirmEntry | undefined {
+function toConfirm(
+  ctx: PlanContext,
+  shard: ShardRecord,
+  facts: ShardFacts | undefined,
+): MembershipToConfirm | undefined {
   if (!ctx.view.detector.mayRestart) return undefined;
   const membership = facts === undefined ? ctx.current.leaderOf(shard.shardId)?.membership : facts.toConfirm;
   return membership === undefined ? undefined : { shardId: shard.shardId, membership };

@@ -8,9 +8,10 @@ import { durationText, spanText } from "../../shared/text/duration.js";
 import { transferProgressText, transferTimeLeftMs } from "../../shared/text/size-text.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { tooSmallText } from "./placement/capacity.js";
-import { PAUSE_MS_MAX, secondsText } from "./split/pause.js";
+import { capacityShortageText } from "./placement/capacity.js";
+import { SPLIT_PAUSE_MS_MAX, secondsText } from "./split/pause.js";
 import type {
+  AwaitedSplitStep,
   BalanceObstacle,
   BlockedPlannerModuleStep,
   HostObstacle,
@@ -24,8 +25,7 @@ import type {
   ReliefObstacle,
   ReplicaBalanceObstacle,
   SplitObstacle,
-  SplitPreparation,
-  UnknownSplit,
+  UnknownSplitState,
   Wait,
   ZombieKeptReason,
 } from "./waits.js";
@@ -148,7 +148,7 @@ const WAITS: Texts<Wait> = {
   noNextLeader: ({ reason }) => `${reason}, and no other voter may lead`,
   transferLimit: ({ reason }) => `${reason}; waiting for other leader transfers`,
   leaderRequest: ({ replicaId, hostId, obstacle }) =>
-    `moving the leader to replica ${replicaId} on ${hostId}, as requested: ${leadObstacleText(obstacle)}`,
+    `moving the leader to replica ${replicaId} on ${hostId}, as requested: ${leaderTransferObstacleText(obstacle)}`,
   moduleStep: ({ step }) => `the planner wants ${moduleStepText(step)}`,
 
   requestLimit: "the host is at its limit of concurrent requests",
@@ -277,7 +277,7 @@ const initialText = renderer<InitialMemberState>({
   isolated: ({ evidence }) => evidence,
 });
 
-const preparationText = renderer<SplitPreparation>({
+const preparationText = renderer<AwaitedSplitStep>({
   freeze: "waiting for the shard to freeze",
   messages: "waiting for its messages to reach the other shards",
   leader: ({ shardId }) => `waiting for shard ${shardId} to elect a leader`,
@@ -292,7 +292,7 @@ function frozenText(splitId: number): string {
   return `it is frozen by split ${splitId}, which the masters do not know`;
 }
 
-const unknownSplitText = renderer<UnknownSplit>({
+const unknownSplitText = renderer<UnknownSplitState>({
   frozenChild: ({ splitId }) => `${frozenText(splitId)}: delete it once its parent runs again`,
   frozenParent: ({ splitId }) => `${frozenText(splitId)}: its children may have taken commands`,
   noKeyspace: ({ children }) => `${wasSplitText(children)}, and belongs to no keyspace`,
@@ -379,7 +379,7 @@ export const moveObstacleText = renderer<MoveObstacle>({
   failed: ({ reason }) => `the last operation failed (${reason})`,
 });
 
-export const leadObstacleText = renderer<LeaderTransferObstacle>({
+export const leaderTransferObstacleText = renderer<LeaderTransferObstacle>({
   notLive: ({ condition, match }) => (condition === "running" ? `it ${lagText(match)}` : `it is ${condition}`),
   trouble: ({ evidence }) => `it is ${evidence}`,
   slow: ({ evidence }) => `the host is slow (${evidence})`,
@@ -396,7 +396,7 @@ const moduleStepText = renderer<BlockedPlannerModuleStep>({
   count: ({ wanted, role, members }) =>
     `${pluralize(wanted, role, role === "witness" ? "witnesses" : `${role}s`)}: the shard has ${members}`,
   move: ({ hostId, obstacle }) => `a replica on ${hostId}: ${moveObstacleText(obstacle)}`,
-  lead: ({ hostId, obstacle }) => `the leader on ${hostId}: ${leadObstacleText(obstacle)}`,
+  lead: ({ hostId, obstacle }) => `the leader on ${hostId}: ${leaderTransferObstacleText(obstacle)}`,
 });
 
 export const splitObstacleText = renderer<SplitObstacle>({
@@ -424,11 +424,11 @@ export const splitObstacleText = renderer<SplitObstacle>({
     return `shard ${shardId} is not healthy: ${why || health}`;
   },
   noRoom: ({ shardId, hostId, evidence }) => `shard ${shardId} cannot be split, because host ${hostId} has ${evidence}`,
-  lowRoom: ({ resource, hostId, shardId }) => tooSmallText(resource, hostId, shardId),
+  lowRoom: ({ resource, hostId, shardId }) => capacityShortageText(resource, hostId, shardId),
   hostSplitting: ({ hostId, shardId }) => `${hostId} is splitting shard ${shardId}, so both pauses get longer`,
   longPause: ({ shardId, pauseMs }) => {
     const what = `a split would pause shard ${shardId} for about ${secondsText(pauseMs)}`;
-    return `${what}, which is more than ${secondsText(PAUSE_MS_MAX)}: accept that with --allow-pause`;
+    return `${what}, which is more than ${secondsText(SPLIT_PAUSE_MS_MAX)}: accept that with --allow-pause`;
   },
   oversized: ({ shardId, pauseMs }) => {
     const command = `drumline shard split ${shardId} --allow-pause`;

@@ -98,9 +98,9 @@ type OperationWait =
   /** `isHopeless` is true if a majority of the initial members cannot start. */
   | Case<"initialMembers", { members: readonly InitialMember[]; isHopeless: boolean }>
   | Case<"lossUnproven", { evidence: string }>
-  | Case<"splitPrepare", { awaits: SplitPreparation }>
+  | Case<"splitPrepare", { awaits: AwaitedSplitStep }>
   | Case<"splitEnd", { awaits: "retire" | "thaw" | { child: ShardId } }>
-  | Case<"unknownSplit", { state: UnknownSplit }>;
+  | Case<"unknownSplit", { state: UnknownSplitState }>;
 
 /**
  * A note that is shown among the waits, but delays nothing. A `wanted` finding says why an operation is needed, and the
@@ -157,13 +157,13 @@ export interface InitialMember extends Replica {
 }
 
 /** What a split waits for before it can be published, which gives the parent's slots to its children. */
-export type SplitPreparation =
+export type AwaitedSplitStep =
   | Case<"freeze" | "messages">
   | Case<"leader", { shardId: ShardId | undefined }>
   | Case<"replica", Replica & { shardId: ShardId }>;
 
 /** The state of a split that shards report, but that shard 0 does not know (split/unknown-split.ts). */
-export type UnknownSplit =
+export type UnknownSplitState =
   | Case<"frozenChild" | "frozenParent", { splitId: number }>
   | Case<"noKeyspace" | "notRecorded", { children: readonly ShardId[] }>
   | Case<"childMissing", { children: readonly ShardId[]; shardId: ShardId }>;

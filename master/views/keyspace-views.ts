@@ -62,12 +62,12 @@ export function* collectKeyspaceStats(view: PlanView): SteppedComputation<Keyspa
 }
 
 /** The part of a keyspace's statistics that `status` shows. */
-export function summaryOf({ name, shards, shardsReported, objects, failing, problems }: KeyspaceObjectStats) {
+export function keyspaceSummaryOf({ name, shards, shardsReported, objects, failing, problems }: KeyspaceObjectStats) {
   return { name, shards, shardsReported, objects, failing, problems: [...problems] };
 }
 
 /** Converts a count of method executions from this report into a rate per second. */
-export function rateOf(runs: number, { windowMs }: KeyspaceReport): number {
+export function runsPerSecondOf(runs: number, { windowMs }: KeyspaceReport): number {
   return (1_000 * runs) / Math.max(windowMs, 1_000);
 }
 
@@ -102,7 +102,7 @@ function* figuresOf(
       const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...emptyRunCounts() };
       methods.set(`${type} ${method}`, sum);
       addRuns(sum, runs);
-      sum.perSecond += rateOf(sumOf(runs.outcomes, Number), report);
+      sum.perSecond += runsPerSecondOf(sumOf(runs.outcomes, Number), report);
     }
     yield;
   }

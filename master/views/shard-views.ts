@@ -10,7 +10,7 @@ import { findRetiringSplit, membersOfShard, type ShardRecord } from "../db/index
 import { CurrentReports } from "../detect/index.js";
 import {
   explainShard,
-  largeShards,
+  largeShardWarnings,
   type Plan,
   type PlanView,
   type ShardHealth,
@@ -167,7 +167,7 @@ export function shardFindings({ view, plan: { shards } }: LeaderState) {
       ...firstOf(lagging, "more; see drumline op list"),
       ...(crowded.size > 0 ? [spread] : []),
       ...firstOf(
-        largeShards(view).map(({ line }) => line),
+        largeShardWarnings(view).map(({ line }) => line),
         "more keyspaces have large shards",
       ),
     ],
@@ -215,7 +215,7 @@ function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): St
 }
 
 /** State of a shard of a keyspace. The shard may not be created yet (id 0), or its record may be gone. */
-export function stateOfShard({ view, plan }: LeaderState, shardId: ShardId): StateText {
+export function stateOfKeyspaceShard({ view, plan }: LeaderState, shardId: ShardId): StateText {
   const shard = view.db.shards.get(shardId);
   if (shard !== undefined) return stateOf(view, shard, plannedOf(plan, shardId));
   return shardId === 0 ? { state: "creating", reason: "not created yet" } : { state: "tombstoned", reason: "" };

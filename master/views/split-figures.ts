@@ -1,6 +1,6 @@
 /** Totals of the splits of all keyspaces, for metrics. */
 import { findRetiringSplit, growthSettingsOf, type KeyspaceRecord, openSplits } from "../db/index.js";
-import { countOversized, largeShards, type PlanView } from "../plan/index.js";
+import { countOversizedShards, largeShardWarnings, type PlanView } from "../plan/index.js";
 
 /** Returns the metrics about splits. All are 0 if `view` is undefined, as on a master that does not lead. */
 export function collectSplitMetrics(view: PlanView | undefined) {
@@ -12,8 +12,8 @@ export function collectSplitMetrics(view: PlanView | undefined) {
     open: open.length,
     oldestMs: most(open.map(({ begunAtMs }) => wallClockMs - begunAtMs)),
     failures: most([...db.keyspaces.values()].map(failuresOf)),
-    oversized: countOversized(view),
-    large: largeShards(view).reduce((sum, { count }) => sum + count, 0),
+    oversized: countOversizedShards(view),
+    large: largeShardWarnings(view).reduce((sum, { count }) => sum + count, 0),
     retired: [...db.splits.values()].filter(
       ({ shardId }) => findRetiringSplit(db, shardId) && db.shards.get(shardId)?.tombstone === false,
     ).length,

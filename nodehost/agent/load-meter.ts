@@ -10,7 +10,7 @@ import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 export type HostLoadAverages = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
 
 /** Returns the number of proposals that this host has answered since its start, and the sum of their latencies. */
-export type ProposalTimes = () => { readonly count: number; readonly sum: number };
+export type ReadProposalLatencyTotals = () => { readonly count: number; readonly sum: number };
 
 const SAMPLE_MS = 500;
 /** Weight of the newest sample in the moving averages. A change shows after about ten samples. */
@@ -32,8 +32,8 @@ export class LoadMeter {
   #log: Pick<LogDbMetrics, "durableWrites" | "writeMs">;
   #diskWriteMs: number | undefined;
   #idle = 0;
-  readonly #proposalTimes: ProposalTimes;
-  #proposals: ReturnType<ProposalTimes>;
+  readonly #proposalTimes: ReadProposalLatencyTotals;
+  #proposals: ReturnType<ReadProposalLatencyTotals>;
   #proposeMs: number | undefined;
   #unusedSamples = 0;
   #loopDelayMs = 0;
@@ -46,7 +46,7 @@ export class LoadMeter {
   constructor(
     env: Pick<Env, "now" | "timers" | "cpuMs">,
     logDb: Pick<LogDb, "metrics" | "appendAgeMs">,
-    proposalTimes: ProposalTimes,
+    proposalTimes: ReadProposalLatencyTotals,
   ) {
     this.#env = env;
     this.#logDb = logDb;

@@ -14,13 +14,13 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";
-import type { SplitObjects } from "../api/split-children.js";
+import type { ObjectShardSplitter } from "../api/split-children.js";
 import type { DiskSpaceMeter } from "./fullest-disk.js";
 import type { LoadMeter } from "./load-meter.js";
-import type { ShardLoads } from "./shard-loads.js";
+import type { ShardLoadMeter } from "./shard-loads.js";
 
 /** Adds the replica's load to its report row. A snapshot transfer of unknown size gets the shard's size as estimate. */
-function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo {
+function withLoad(row: ClusterInfo, loads: Pick<ShardLoadMeter, "of">): ClusterInfo {
   const load = loads.of(row.shardId);
   if (load === undefined) return row;
   if (row.progress.every(({ copy }) => copy?.totalBytes !== 0)) return { ...row, load };
@@ -42,7 +42,7 @@ function withSplit(row: ClusterInfo, { objects }: ReportedHost): ClusterInfo {
 /** The part of a host that its report needs. */
 interface ReportedHost {
   readonly options: Pick<NodeHostOptions, "region" | "labels">;
-  readonly objects?: { readonly splits?: SplitObjects } | undefined;
+  readonly objects?: { readonly splits?: ObjectShardSplitter } | undefined;
   readonly capacity: { readonly heap: { use(): Partial<HostLoad> } };
   readonly slicer: Pick<TimeSlicer, "calls">;
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
@@ -52,7 +52,7 @@ export interface ReportContext {
   readonly env: Pick<Env, "now" | "rssBytes">;
   readonly disk: Pick<DiskSpaceMeter, "space">;
   readonly meter: Pick<LoadMeter, "effort" | "writesPerSecond">;
-  readonly loads: Pick<ShardLoads, "of" | "measure">;
+  readonly loads: Pick<ShardLoadMeter, "of" | "measure">;
   readonly apiAddress: string;
   /** Time at which the host was opened. */
   readonly openedMs: TimeMs;

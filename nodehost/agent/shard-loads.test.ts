@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { SPLIT_LOAD } from "../../shared/objects/port.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
-import { type MeteredReplica, ShardLoads } from "./shard-loads.js";
+import { type MeteredReplica, ShardLoadMeter } from "./shard-loads.js";
 
 function rig(onDisk = false) {
   const now = { ms: 0 };
@@ -19,7 +19,7 @@ function rig(onDisk = false) {
   };
   const replica = { shardId: 7, replicaId: 1, working: true, raft, rsm, snapshotter };
   const sizes = { of: () => 123_456, refresh: async () => {} };
-  const loads = new ShardLoads({
+  const loads = new ShardLoadMeter({
     env: { now: () => now.ms },
     replicas: () => [replica],
     sizes,

@@ -76,7 +76,7 @@ export interface ShardLoadOptions {
 }
 
 /** Measures the load and size of the shards on this host, and keeps the values for its reports. */
-export class ShardLoads {
+export class ShardLoadMeter {
   readonly #options: ShardLoadOptions;
   #metered: ReadonlyMap<ShardId, Metered> = new Map();
 

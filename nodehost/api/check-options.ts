@@ -24,7 +24,7 @@ import { warn } from "./warn.js";
  */
 const SNAPSHOT_RATE_MIN = 64 * 1024;
 /** The kinds of state machine that an app may have. */
-export const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
+export const STATE_MACHINE_KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
 const METRICS = ["counter", "gauge", "histogram"] as const;
 
@@ -188,7 +188,7 @@ function checkApps(apps: unknown): void {
   const isApp = (app: unknown): boolean =>
     isObject(app) &&
     isName(fieldOf(app, "name")) &&
-    KINDS.includes(fieldOf(app, "kind")) &&
+    STATE_MACHINE_KINDS.includes(fieldOf(app, "kind")) &&
     hasMethods(app, ["create"]);
   if (!Array.isArray(apps) || !apps.every(isApp)) bad("apps", apps, "a list of { name, kind, create }");
 }

@@ -25,7 +25,7 @@ const POLL_MS = 10_000;
 const STORE_MS = 5_000;
 
 /** The dependencies and the interval of a `PeriodicDataCheck`. */
-export interface DataCheckParts {
+export interface PeriodicDataCheckOptions {
   readonly env: Env;
   readonly files: Files;
   readonly dataDir: string;
@@ -35,7 +35,7 @@ export interface DataCheckParts {
 }
 
 export class PeriodicDataCheck {
-  readonly #parts: DataCheckParts;
+  readonly #parts: PeriodicDataCheckOptions;
   readonly #completed: Gauge;
   readonly #stopped = new AbortController();
   readonly #running: Promise<void>;
@@ -46,7 +46,7 @@ export class PeriodicDataCheck {
   #stored = "";
   #storedMs: TimeMs = 0;
 
-  constructor(parts: DataCheckParts) {
+  constructor(parts: PeriodicDataCheckOptions) {
     this.#parts = parts;
     const { metrics } = parts.env;
     const interval = metrics.gauge("drumline_data_check_interval_seconds", "Interval between data checks; 0 if off");

@@ -61,7 +61,7 @@ import { type NodeHostOptions, timeoutOf } from "./options.js";
 import type { Parts } from "./parts.js";
 import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
-import { type CreateChildrenRequest, type SplitObjects, storeChildReplicas } from "./split-children.js";
+import { type CreateChildrenRequest, type ObjectShardSplitter, storeChildReplicas } from "./split-children.js";
 import {
   appStateMachineSpec,
   checkStart,
@@ -87,7 +87,7 @@ const EXPORT_READ_MS = 3_000;
 
 /** The interface through which a host drives its replicated objects. @internal */
 export interface AttachedObjects extends ObjectCalls {
-  readonly splits?: SplitObjects;
+  readonly splits?: ObjectShardSplitter;
   /** Like `call` for each call of the batch, but shared work is done once. Throws an OpError if no call has begun. */
   callAll(batch: CallBatch): void;
   /** Returns the keyspace statistics for the host's next report to the masters. */
@@ -784,7 +784,7 @@ export abstract class HostCalls {
   }
 
   /** Stores the local replicas of the new shards of a split, without starting them. @internal */
-  storeChildren(objects: SplitObjects, order: CreateChildrenRequest): Promise<void> {
+  storeChildren(objects: ObjectShardSplitter, order: CreateChildrenRequest): Promise<void> {
     return storeChildReplicas(this.parts, objects, order);
   }
 

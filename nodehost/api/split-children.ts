@@ -22,7 +22,7 @@ type Chunks = AsyncIterable<Uint8Array>;
  * The functions of the replicated objects with which a host reads the phase of a shard's split, and builds the
  * snapshots of the new shards.
  */
-export interface SplitObjects {
+export interface ObjectShardSplitter {
   /**
    * Returns the state of the shard's split. Undefined unless a replica with objects runs here. `sealedIndex` is the log
    * index at which the new shards begin.
@@ -58,7 +58,7 @@ const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 /** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
 export async function storeChildReplicas(
   parts: Parts,
-  objects: SplitObjects,
+  objects: ObjectShardSplitter,
   order: CreateChildrenRequest,
 ): Promise<void> {
   const { parentShardId: shardId, splitId, children } = order;

@@ -61,7 +61,7 @@ export async function writeReleasingReserveIfFull<T>(
 }
 
 /** The dependencies and callbacks of a `DiskReserve`. */
-export interface ReserveParts {
+export interface DiskReserveOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger" | "metrics">;
   readonly files: Files;
   readonly place: DataPlace;
@@ -72,7 +72,7 @@ export interface ReserveParts {
 }
 
 export class DiskReserve {
-  readonly #parts: ReserveParts;
+  readonly #parts: DiskReserveOptions;
   readonly #gauge: Gauge;
   #fileBytes = 0;
   /** True while the host is using the reserve. Undefined before the first poll. */
@@ -83,7 +83,7 @@ export class DiskReserve {
   #timer: TimerHandle | undefined;
   #isClosed = false;
 
-  constructor(parts: ReserveParts) {
+  constructor(parts: DiskReserveOptions) {
     this.#parts = parts;
     const help = "Bytes left in the disk reserve, which lets a host with a full disk start and delete data";
     this.#gauge = parts.env.metrics.gauge("drumline_disk_reserve_bytes", help);

@@ -35,7 +35,7 @@ export interface HostIdentity {
   readonly incarnation: Incarnation;
 }
 
-/** The feature levels that are stored in host.json. A level below HOSTS_LEVEL_MIN is stored as 0. */
+/** The feature levels that are stored in host.json. A level below FIRST_LEVEL_REQUIRING_HOSTS is stored as 0. */
 export interface StoredLevels {
   /** The directory may hold data of this level. Versions that do not support it refuse to open the directory. */
   readonly featureLevel: number;

@@ -11,8 +11,8 @@ import { BlockBuilder } from "../../shared/raft/block.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import { TimeSlicer } from "../../shared/scheduling/slicer.js";
-import { SlowCalls } from "../../shared/scheduling/slow-calls.js";
-import { ChangeBudget } from "../../shared/types/change-budget.js";
+import { SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
+import { UncommittedChangeBudget } from "../../shared/types/change-budget.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
@@ -44,7 +44,7 @@ import type { Replica, TurnPorts } from "./replica.js";
 import { LogQueries } from "./requests/log-query.js";
 import { expire, type RequestState } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
-import { SlowDisk } from "./slow-disk.js";
+import { SlowDiskMonitor } from "./slow-disk.js";
 import { receiveIncomingSnapshot } from "./snapshot-intake.js";
 import { StallWatch, silenceMaxMs } from "./stall.js";
 import { appendDurably, damageText, type StartSpec, startReplica } from "./start.js";
@@ -78,7 +78,7 @@ export class Engine {
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
-  readonly #slowDisk: SlowDisk;
+  readonly #slowDisk: SlowDiskMonitor;
   readonly #applying: ApplyProgressMonitor;
   readonly #abandoned: AbandonedStateMachines;
   readonly #receiveRate: RateLimit;
@@ -94,7 +94,7 @@ export class Engine {
   readonly #packing = new ReplicaPacker();
   readonly logQueries: LogQueries;
   readonly drain: Drain;
-  readonly slowCalls: SlowCalls;
+  readonly slowCalls: SlowCallLogger;
   #closed = false;
   #closing: Promise<void> | undefined;
 
@@ -117,7 +117,7 @@ export class Engine {
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
     this.reachability = new Reachability({ ...options, hosts: this.hosts });
     this.drain = new Drain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch: (one) => this.watch(one) });
-    this.slowCalls = new SlowCalls(env.logger);
+    this.slowCalls = new SlowCallLogger(env.logger);
     const context: TurnContext = {
       now: env.now,
       wal: this.#wal,
@@ -146,7 +146,7 @@ export class Engine {
       hosts: this.hosts,
       leaderless: this.#leaderless,
       slicer: this.slicer,
-      diskChanges: new ChangeBudget(),
+      diskChanges: new UncommittedChangeBudget(),
       diskShared: {},
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
       sendSlots: new SendSlots(env.timers),
@@ -169,7 +169,8 @@ export class Engine {
     this.#abandoned = new AbandonedStateMachines(env);
     this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
-    this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs(), isHoldingBack });
+    const appendAgeMs = (): number => logDb.appendAgeMs();
+    this.#slowDisk = new SlowDiskMonitor({ rttMs, logger: env.logger, appendAgeMs, isHoldingBack });
   }
 
   /** Starts the host's periodic tick. */

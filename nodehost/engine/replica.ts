@@ -21,7 +21,7 @@ import type { Output, RaftCore, RaftStatus, RaftUpdate } from "../raft/types.js"
 import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
 import { ApplyDelay } from "./applying/apply-delay.js";
-import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
+import { ApplyLoop, type ApplyLoopListener } from "./applying/apply-loop.js";
 import { type Capacity, writerKindOf } from "./capacity/capacity.js";
 import { DelayedProposals, type Proposal, type ProposalDelayReason } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
@@ -34,10 +34,10 @@ import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import { HostWatchState, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
 import { witnessRefusal } from "./requests/proposal-queue.js";
-import { NO_REQUESTS, type RequestCounts, RequestTracker, sizeInLog } from "./requests/request-tracker.js";
+import { INITIAL_REQUEST_COUNTS, type RequestCounts, RequestTracker, sizeInLog } from "./requests/request-tracker.js";
 import type { RequestState } from "./requests/requests.js";
-import type { SnapshotOwner } from "./snapshots/snapshot-outbox.js";
-import { type RestoreOwner, Restorer } from "./snapshots/snapshot-restorer.js";
+import type { SnapshottingReplica } from "./snapshots/snapshot-outbox.js";
+import { type SnapshotRestoreListener, SnapshotRestorer } from "./snapshots/snapshot-restorer.js";
 import { Snapshotter } from "./snapshots/snapshotter.js";
 
 /**
@@ -76,7 +76,9 @@ interface BeatPort {
   tickCore(replica: Replica, nowMs: TimeMs): void;
 }
 
-export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner, Timed, WatchedReplica {
+export class Replica
+  implements RsmSink, ApplyLoopListener, SnapshotRestoreListener, SnapshottingReplica, Timed, WatchedReplica
+{
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   /** Only reload.ts replaces it. */
@@ -123,7 +125,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** This field and the next three are created on demand, because most replicas never need them. */
   #lookups: ShardQueue | undefined;
   #held: DelayedProposals | undefined;
-  #restorer: Restorer | undefined;
+  #restorer: SnapshotRestorer | undefined;
   #removalGrace: RemovalGrace | undefined;
   #stopped = false;
   #reportedApplied: Index;
@@ -139,7 +141,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#applyLoop = new ApplyLoop(parts.rsm, this, ports);
     this.#routes = new Routes(ports.send);
     const nextSequence = ports.sequences.first(this);
-    this.#counts = nextSequence === NO_REQUESTS.nextSequence ? NO_REQUESTS : { ...NO_REQUESTS, nextSequence };
+    this.#counts =
+      nextSequence === INITIAL_REQUEST_COUNTS.nextSequence
+        ? INITIAL_REQUEST_COUNTS
+        : { ...INITIAL_REQUEST_COUNTS, nextSequence };
     this.#reportedApplied = parts.rsm.applied;
     this.snapshotter = new Snapshotter(this, ports, parts.snapshot);
   }
@@ -703,7 +708,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #perform(out: Output): void {
     if (out.update !== undefined) this.#persist(out.update);
     if (out.restore !== undefined) {
-      this.#restorer ??= new Restorer(this.rsm, this);
+      this.#restorer ??= new SnapshotRestorer(this.rsm, this);
       this.#restorer.begin(out.restore);
     }
     this.#routes.send(this.raft.membership, out.messages);

@@ -54,7 +54,7 @@ export interface SlowDiskReplica {
  * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
  * then, and so does the vote for a successor: the shard would only lose its leader.
  */
-export class SlowDisk {
+export class SlowDiskMonitor {
   readonly #ports: SlowDiskPorts;
   /** For each shard, when the transfer of its leadership began. */
   readonly #since = new Map<ShardId, TimeMs>();

@@ -24,7 +24,7 @@ export interface ExpectedLog {
 }
 
 /** The log update that makes a replica the only member of its shard, with the membership before and after it. */
-export interface SoleMember {
+export interface SoleMemberUpdate {
   readonly before: Membership;
   readonly after: Membership;
   /** The caller must append this to the log of the replica. */
@@ -42,7 +42,7 @@ export async function buildSoleMemberUpdate(
   crc32: Env["crc32"],
   replica: RecoveredReplica,
   target: Target,
-): Promise<SoleMember> {
+): Promise<SoleMemberUpdate> {
   const { shardId, replicaId, hardState, last } = replica;
   const before = await membershipAtLogEnd(logDb, replica);
   checkSurvivor(before, replicaId, target);

@@ -26,7 +26,7 @@ import {
 import type { Result } from "../rsm/state-machine.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import type { ReplicaPorts, StateMachineDirectoryStore } from "./common/ports.js";
-import { AsyncLogReader, type ReaderOwner } from "./disk/entry-reader.js";
+import { AsyncLogReader, type LogReadListener } from "./disk/entry-reader.js";
 import { FENCE_CODES } from "./identity/removal-grace.js";
 import { raftConfig } from "./raft-config.js";
 import { Replica, type TurnPorts } from "./replica.js";
@@ -57,7 +57,7 @@ interface MadeSpec extends StartSpec {
 }
 
 /** A replica that is ready to run, with the state that was found for it in the log. */
-export interface Started extends Prepared {
+export interface StartedReplica extends Prepared {
   readonly replica: Replica;
 }
 
@@ -70,7 +70,7 @@ export async function startReplica(
   spec: StartSpec,
   ports: TurnPorts,
   machines: StateMachineDirectoryStore,
-): Promise<Started> {
+): Promise<StartedReplica> {
   const { shardId, replicaId } = spec.config;
   const place = spec.kind === "onDisk" ? await machines.prepare({ shardId, replicaId }) : NO_PLACE;
   const machine = await spec.make?.(place);
@@ -292,7 +292,7 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
  * Connects a replica's state machine and log reader to the replica. Both are created before the replica, and call
  * nothing until it exists. This is one object without closures, because a host has tens of thousands of replicas.
  */
-class ReplicaLink implements RsmSink, ReaderOwner {
+class ReplicaLink implements RsmSink, LogReadListener {
   /** Set once, when the replica is created. */
   replica: Replica | undefined;
   readonly #config: FullReplicaConfig;

@@ -3,7 +3,7 @@
  * together, so that one log append and one buffer per peer carry the output of all of them. A turn never waits for the
  * log.
  */
-import { SLOW_RUN_MS, type SlowCalls } from "../../shared/scheduling/slow-calls.js";
+import { SLOW_RUN_MS, type SlowCallLogger } from "../../shared/scheduling/slow-calls.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Transport } from "../transport/port.js";
 import type { WalQueue } from "./common/wal-queue.js";
@@ -32,7 +32,7 @@ export interface TurnContext {
    * other phases for all the rest again and again.
    */
   readonly turnBudgetMs: number;
-  readonly slowCalls: Pick<SlowCalls, "log">;
+  readonly slowCalls: Pick<SlowCallLogger, "log">;
 }
 
 /**

@@ -57,9 +57,9 @@ export type ReadOnWire = Sent<{
 
 export type WatchOnWire = Sent<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
 /** The request that opens a session. */
-export type OpenOnWire = Sent<{ shardId: number; timeoutMs: number }>;
+export type OpenSessionOnWire = Sent<{ shardId: number; timeoutMs: number }>;
 /** The request that closes a session. */
-export type CloseOnWire = Sent<{ session: SessionOnWire; timeoutMs: number }>;
+export type CloseSessionOnWire = Sent<{ session: SessionOnWire; timeoutMs: number }>;
 
 export interface ProposeReply {
   readonly value: number;
@@ -191,14 +191,14 @@ export class DataCalls {
     return { next, return: leave };
   }
 
-  async openSession(request: OpenOnWire, limit: GrpcCallContext): Promise<SessionState> {
+  async openSession(request: OpenSessionOnWire, limit: GrpcCallContext): Promise<SessionState> {
     const shardId = request.shardId ?? 0;
     const session = await this.#host.syncGetSession(shardId, callOptions(request.timeoutMs, limit));
     const { clientId, seriesId, respondedTo } = session;
     return { shardId, clientId, seriesId, respondedTo };
   }
 
-  async closeSession(request: CloseOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
+  async closeSession(request: CloseSessionOnWire, limit: GrpcCallContext): Promise<Record<string, never>> {
     const session = sessionFromWire(request.session);
     if (session === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no session is given");
     await this.#host.syncCloseSession(session, callOptions(request.timeoutMs, limit));

@@ -4,10 +4,10 @@ import { createCallLimit, type HostLink, LatestValueBuffer } from "../../shared/
 import { type AnswerSent, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type {
   BatchOnWire,
-  CloseOnWire,
+  CloseSessionOnWire,
   DataCalls,
   GrpcCallContext,
-  OpenOnWire,
+  OpenSessionOnWire,
   ProposeOnWire,
   ReadOnWire,
   Sent,
@@ -102,7 +102,10 @@ export class RoutedCalls {
     return { [Symbol.asyncIterator]: () => ({ next, return: leave }) };
   }
 
-  async openSession(request: OpenOnWire, limit: GrpcCallContext): Promise<NonNullable<CloseOnWire["session"]>> {
+  async openSession(
+    request: OpenSessionOnWire,
+    limit: GrpcCallContext,
+  ): Promise<NonNullable<CloseSessionOnWire["session"]>> {
     try {
       return await this.#local.openSession(request, limit);
     } catch (refusal) {
@@ -112,7 +115,7 @@ export class RoutedCalls {
     }
   }
 
-  async closeSession(request: CloseOnWire, limit: GrpcCallContext): Promise<object> {
+  async closeSession(request: CloseSessionOnWire, limit: GrpcCallContext): Promise<object> {
     try {
       return await this.#local.closeSession(request, limit);
     } catch (refusal) {
@@ -130,7 +133,7 @@ export class RoutedCalls {
 
   #forward<T>(
     refusal: unknown,
-    { request, limit }: { readonly request: OpenOnWire; readonly limit: GrpcCallContext },
+    { request, limit }: { readonly request: OpenSessionOnWire; readonly limit: GrpcCallContext },
     call: RemoteCall<T>,
   ): Promise<T> {
     const { signal, metadata } = limit;

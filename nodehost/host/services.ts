@@ -9,7 +9,7 @@ import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { withPortOf } from "../../shared/input/host-port.js";
-import { ExpiryWatch } from "../../shared/tls/index.js";
+import { CertificateExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, CREATE_ON_DISK } from "../../shared/types/storage.js";
@@ -23,7 +23,7 @@ import { ReplicationLagTracker } from "../agent/member-lags.js";
 import { buildHostReport } from "../agent/report.js";
 import { ReportTiming } from "../agent/report-pace.js";
 import { RequestExecutor } from "../agent/request-executor.js";
-import { ShardLoads } from "../agent/shard-loads.js";
+import { ShardLoadMeter } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
@@ -87,7 +87,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const openedMs = env.now();
   const disk = new DiskSpaceMeter(files, options);
   const sizes = new StateMachineSizeCache(new StateMachineDirectories(files, options.dataDir));
-  const loads = new ShardLoads({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
+  const loads = new ShardLoadMeter({ env, replicas: () => context.engine.replicas(), sizes, heap: host.capacity.heap });
   if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
   const registry = new RegistryFeed(env);
   if (options.master !== undefined) host.registry = registry;
@@ -99,7 +99,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
     for (const result of results) if (result.status === "rejected") throw result.reason;
   };
   try {
-    const expiry = options.mutualTls && new ExpiryWatch(options.mutualTls, env);
+    const expiry = options.mutualTls && new CertificateExpiryWatch(options.mutualTls, env);
     undo.push(async () => expiry?.close());
     let apiAddress = "";
     let service: GrpcService | undefined;
@@ -278,9 +278,9 @@ interface AgentContext {
   readonly apps: ReadonlyMap<string, App>;
   readonly apiAddress: string;
   readonly meter: LoadMeter;
-  readonly loads: ShardLoads;
+  readonly loads: ShardLoadMeter;
   readonly disk: DiskSpaceMeter;
-  readonly expiry: ExpiryWatch | undefined;
+  readonly expiry: CertificateExpiryWatch | undefined;
   /** Returns the warnings for the `accessWarnings` field of the reports to the masters. */
   readonly warnings: () => readonly string[];
   readonly registry: RegistryFeed;

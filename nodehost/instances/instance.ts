@@ -34,7 +34,7 @@ export function createInstance(number: number, count: number): Instance {
     count,
     openHost: async (options) => {
       await checkNoInstanceDropped(options.dataDir, count, hostIdIn);
-      return await NodeHost.open(optionsOf(options, number));
+      return await NodeHost.open(instanceOptionsOf(options, number));
     },
   };
 }
@@ -44,7 +44,7 @@ async function hostIdIn(directory: string): Promise<string | undefined> {
 }
 
 /** Derives the host options of an instance from those of the first instance. */
-export function optionsOf(options: NodeHostOptions, instance: number): NodeHostOptions {
+export function instanceOptionsOf(options: NodeHostOptions, instance: number): NodeHostOptions {
   const { raftAddress, listenAddress, apiAddress, apiListenAddress, dataDir, walDir, hostId, labels } = options;
   if (hostId !== undefined) {
     throw new OpError(

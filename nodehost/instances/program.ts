@@ -5,7 +5,7 @@
 import { errorText, OpError } from "../../shared/errors.js";
 import { awaitParent } from "../../shared/instances/index.js";
 import { createInstance } from "./instance.js";
-import { type RunningInstance, START } from "./start-instances.js";
+import { type RunningInstance, START_FUNCTION_NAME } from "./start-instances.js";
 
 /**
  * Timeout for transferring leaderships at shutdown, so that clients wait only for a round trip and not for an election.
@@ -29,9 +29,9 @@ function stopRequested(): Promise<void> {
 
 async function start(module: unknown, instance: ReturnType<typeof createInstance>): Promise<RunningInstance> {
   const exported: object = await import(String(module));
-  const call: unknown = Object.entries(exported).find(([name]) => name === START)?.[1];
+  const call: unknown = Object.entries(exported).find(([name]) => name === START_FUNCTION_NAME)?.[1];
   if (typeof call !== "function") {
-    throw new OpError("DL_ERR_INVALID_CONFIG", `${String(module)} exports no function ${START}`);
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${String(module)} exports no function ${START_FUNCTION_NAME}`);
   }
   return await call(instance);
 }

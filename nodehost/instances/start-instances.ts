@@ -6,7 +6,7 @@ import { OpError } from "../../shared/errors.js";
 import { instancesForCores, Supervisor, startChild } from "../../shared/instances/index.js";
 
 /** Name of the function that the module exports. */
-export const START = "start";
+export const START_FUNCTION_NAME = "start";
 
 const COUNT_MAX = 256;
 const PROGRAM = new URL("./program.js", import.meta.url);

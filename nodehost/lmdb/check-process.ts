@@ -8,7 +8,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
 import { LIMITS } from "../../shared/limits.js";
 import type { CheckRequest } from "./live-reader.js";
-import { firstError, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
+import { firstErrorLine, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
 import { CheckProgressLine } from "./walk-steps.js";
 
 /** Only the end of the child's output is kept. */
@@ -42,7 +42,7 @@ export class CheckProcess {
     this.#child = child;
     child.on("error", (error) => this.#onExit({ verdict: "notBegun", ended: error.message }));
     child.on("close", (code, signal) => {
-      const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstError(this.#stderr));
+      const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstErrorLine(this.#stderr));
       this.#onExit({ verdict: verdictOfChildExit(this.#stdout, { signal, code }), ended });
     });
     // A process that could not be created for lack of descriptors has no pipes.

@@ -2,12 +2,12 @@
 import type { RootDatabase } from "lmdb";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
 import type { IdleCheckProcesses } from "./check-process.js";
-import { LargeValueHistory, LargeValueLoader } from "./large-values.js";
-import { PageCache } from "./page-cache.js";
+import { LargeValueLoader, LargeValuePredictor } from "./large-values.js";
+import { PageCacheWarmer } from "./page-cache.js";
 
 export class SharedLmdbResources {
   readonly idleChecks: IdleCheckProcesses = new Map();
-  readonly pageCache = new PageCache();
+  readonly pageCache = new PageCacheWarmer();
   readonly #largeValues = new LargeValueLoader();
 
   /** Returns the host's resources. A file that is opened without a host gets resources of its own. */
@@ -21,7 +21,7 @@ export class SharedLmdbResources {
    * Creates the `get` method of a CheckedLmdb, which counts reads and preloads large values if the page cache is cold.
    */
   createGetter(db: RootDatabase<Buffer, Buffer>, file: string): (key: Buffer) => Buffer | undefined {
-    const history = new LargeValueHistory();
+    const history = new LargeValuePredictor();
     return (key) => {
       if (history.isLikely && this.pageCache.isCold()) this.#largeValues.load(file, key);
       this.pageCache.countRead();

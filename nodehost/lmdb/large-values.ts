@@ -17,7 +17,7 @@ const LARGE_BYTES = 16 * 1024;
 const READS_AFTER_LARGE = 64;
 
 /** Predicts from the previous values of a file whether the next one is large. */
-export class LargeValueHistory {
+export class LargeValuePredictor {
   #remaining = 0;
 
   get isLikely(): boolean {

@@ -13,7 +13,7 @@ import { CheckProcess, type IdleCheckProcesses } from "./check-process.js";
 import { type LmdbCheckResult, runChildWithoutPreloadsFirst } from "./walk.js";
 
 /** The options of `checkLiveLmdb`, which checks an LMDB environment while it is in use. */
-export interface LiveCheck {
+export interface LiveCheckOptions {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;
   readonly idle: IdleCheckProcesses;
@@ -32,7 +32,7 @@ export interface LiveCheck {
  * with DL_ERR_CANCELED, and with DL_ERR_STORAGE_FAILED if the check could not finish. Settles when no child has the
  * file open.
  */
-export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
+export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
   const file = join(check.directory, "data.mdb");
   const program = fileURLToPath(check.program);
   const read = (): Promise<LmdbCheckResult> =>
@@ -49,7 +49,7 @@ export async function checkLiveLmdb(check: LiveCheck): Promise<void> {
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
-async function run(check: LiveCheck, child: () => CheckProcess | undefined): Promise<LmdbCheckResult> {
+async function run(check: LiveCheckOptions, child: () => CheckProcess | undefined): Promise<LmdbCheckResult> {
   const { directory, isWhole = false, signal } = check;
   if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {

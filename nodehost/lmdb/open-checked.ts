@@ -13,7 +13,7 @@ import type { RootDatabase } from "lmdb";
 import { isOpError } from "../../shared/errors.js";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
 import { SharedLmdbResources } from "./host-resources.js";
-import { checkLiveLmdb, type LiveCheck } from "./live-check.js";
+import { checkLiveLmdb, type LiveCheckOptions } from "./live-check.js";
 import { type LmdbEncoding, openLmdb } from "./open.js";
 import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeRewriteLeftovers, rewriteLmdb } from "./rewrite.js";
 import { InUseMarkerFile } from "./use-mark.js";
@@ -136,7 +136,7 @@ export async function openCheckedLmdb<T>(
   }
 }
 
-type CheckTarget = Pick<LiveCheck, "db" | "directory" | "idle">;
+type CheckTarget = Pick<LiveCheckOptions, "db" | "directory" | "idle">;
 
 /** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive it. */
 class Checks {

@@ -3,7 +3,7 @@ import { type FileHandle, open, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
-import { PageCache } from "./page-cache.js";
+import { PageCacheWarmer } from "./page-cache.js";
 
 const MIB = 1024 * 1024;
 
@@ -13,7 +13,7 @@ async function rig(t: TestContext) {
   await handle.close();
   const { mock } = t.mock.method(Object.getPrototypeOf(handle) as FileHandle, "read");
   let [nowMs, faults] = [0, 7];
-  const cache = new PageCache({ now: () => nowMs, faults: () => faults, availableBytes: () => 16 * MIB });
+  const cache = new PageCacheWarmer({ now: () => nowMs, faults: () => faults, availableBytes: () => 16 * MIB });
   return {
     cache,
     async add(name: string, mib: number) {

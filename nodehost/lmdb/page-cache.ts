@@ -29,7 +29,7 @@ const MEMORY_SHARE = 1 / 2;
 const RELOAD_BYTES_PER_FAULT = 64 * 1024;
 const CHUNK_BYTES = 1024 * 1024;
 
-/** The measurements from which `PageCache` estimates whether the files are in the kernel's page cache. */
+/** The measurements from which `PageCacheWarmer` estimates whether the files are in the kernel's page cache. */
 export interface MemoryProbe {
   now(): number;
   /** The number of major page faults (those that read from a disk) of all threads. */
@@ -44,7 +44,7 @@ const PROCESS: MemoryProbe = {
 };
 
 /** Estimates whether a host's LMDB files are in the kernel's page cache, and loads them into it. It stores no data. */
-export class PageCache {
+export class PageCacheWarmer {
   readonly #probe: MemoryProbe;
   /** The last known size of each open file. */
   readonly #sizes = new Map<string, number>();

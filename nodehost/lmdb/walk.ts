@@ -113,7 +113,7 @@ async function copiedTo(place: string, directory: string, size: number): Promise
 function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<LmdbCheckResult> {
   return new Promise<LmdbCheckResult>((resolve) => {
     execFile(process.execPath, [PROGRAM, ...args], { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
-      const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstError(stderr));
+      const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstErrorLine(stderr));
       resolve({
         verdict: verdictOfChildExit(stdout, error),
         ended: error?.killed === true ? `a timeout after ${timeout} ms` : cause,
@@ -140,7 +140,7 @@ export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCh
 }
 
 /** Returns the first line of a child's output that mentions an error, or else its first line. */
-export function firstError(text: string): string {
+export function firstErrorLine(text: string): string {
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "no output";
 }

@@ -7,7 +7,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Machine } from "../../test/kit/logdb/log-machine.js";
 import { volume } from "../../test/kit/volume.js";
-import { BOOTSTRAP, generator, hardStateOf, LogModel, logText, makeBlock, Workload } from "../testkit/logdb/support.js";
+import {
+  BOOTSTRAP,
+  hardStateOf,
+  LogModel,
+  logText,
+  makeBlock,
+  seededRandomFunction,
+  Workload,
+} from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
@@ -21,7 +29,7 @@ interface Run {
 
 /** Opens the log and appends until the machine stops or all steps are done. */
 async function run(machine: Machine, seed: number, steps: number): Promise<Run> {
-  const random = generator(seed);
+  const random = seededRandomFunction(seed);
   const model = new LogModel();
   const workload = new Workload(random, model, 3000);
   const result: Run = { texts: [model.text()], acknowledged: 0, segments: 0, movedBytes: 0 };
@@ -84,7 +92,7 @@ test("P08, P45: crash at every operation of a run: a prefix with all acknowledge
       done = acknowledged === STEPS;
       furthest = Math.max(furthest, segments);
       moved += movedBytes;
-      const random = generator(seed * 1000 + stop);
+      const random = seededRandomFunction(seed * 1000 + stop);
       machine.crash(random);
       const db = await reopen(machine, random);
       const found = texts.indexOf(await logText(db), acknowledged);
@@ -113,7 +121,7 @@ async function continueOn(db: WalLogDb, machine: Machine, where: string): Promis
 test("P45: repeated crashes never lose acknowledged entries", async () => {
   for (let seed = 1; seed <= volume(3, 8); seed++) {
     const machine = new Machine();
-    const random = generator(seed * 77);
+    const random = seededRandomFunction(seed * 77);
     const model = new LogModel();
     const workload = new Workload(random, model, 3000);
     for (let life = 0; life < 12; life++) {

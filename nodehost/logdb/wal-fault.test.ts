@@ -8,7 +8,14 @@ import { FatalStorageError } from "../../shared/errors.js";
 import { readWhole } from "../../shared/files/port.js";
 import { A, B, C, create, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { generator, hardStateOf, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import {
+  hardStateOf,
+  logText,
+  makeBlock,
+  makeSnapshot,
+  seededRandomFunction,
+  settle,
+} from "../testkit/logdb/support.js";
 
 test("P45: a write error stops the log permanently; acknowledged entries are found again", async () => {
   const host = new Host();
@@ -170,7 +177,7 @@ test("segments are reused under a new generation, and old bytes are never parsed
     for (let k = 0; k < 3; k++) await settle();
     generations = Math.max(generations, ...host.used().map(({ generation }) => generation));
     if (i % 7 === 0) {
-      const random = generator(i);
+      const random = seededRandomFunction(i);
       const copy = await snapshotOf(host, random);
       assert.equal(copy, await logText(db), `after entry ${i}`);
     }

@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
 import type { Env, MetricFamily, Timers } from "../../shared/env/env.js";
-import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracker.js";
+import { type ErrorHandler, guardErrorHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger, isDefaultLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
@@ -102,7 +102,7 @@ function withReadLogger(env: Env): Env {
 
 function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | undefined {
   if (onError === undefined) return undefined;
-  if (typeof onError === "function") return guardedHandler(onError, env);
+  if (typeof onError === "function") return guardErrorHandler(onError, env);
   throw invalid(mismatch("onError", onError, "a function"));
 }
 

@@ -15,7 +15,7 @@ import { EffectObjectCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
 import { type ObjectShardStats, ShardGauge } from "./metrics/shard-figures.js";
 import type { Application } from "./run/application.js";
-import { WaitList } from "./run/backpressure.js";
+import { BlockedTasks } from "./run/backpressure.js";
 import { CrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
 import { Executor } from "./run/executor.js";
@@ -43,7 +43,7 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const slices = replica.slices ?? new CallScheduler(replica.env);
 
   // Messages between shards.
-  const waiting = new WaitList();
+  const waiting = new BlockedTasks();
   const inbox = new Inbox(replica, waiting);
   const courier = new OutboxSender(replica, election, inbox);
 

@@ -12,7 +12,7 @@ import { errorText } from "../../shared/errors.js";
 import {
   FEATURE_LEVEL,
   FEATURE_LEVEL_MIN,
-  HOSTS_LEVEL_MIN,
+  FIRST_LEVEL_REQUIRING_HOSTS,
   newerVersionNeededMessage,
   versionOfLevel,
 } from "../../shared/types/features.js";
@@ -52,7 +52,8 @@ export class HostFeatureLevel {
 
   /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */
   of(replica: { readonly replicaId: ReplicaId; readonly membership: Membership } | undefined): number {
-    if (this.#options.hasMasters) return Math.max(this.#stored.levelInForce, Math.min(this.#told, HOSTS_LEVEL_MIN - 1));
+    if (this.#options.hasMasters)
+      return Math.max(this.#stored.levelInForce, Math.min(this.#told, FIRST_LEVEL_REQUIRING_HOSTS - 1));
     // A joining replica does not know the members yet.
     if (replica === undefined || replica.membership.voters.size === 0) return FEATURE_LEVEL_MIN;
     let level = FEATURE_LEVEL;
@@ -87,7 +88,7 @@ export class HostFeatureLevel {
   #raise(featureLevel: number, levelInForce: number): Promise<void> {
     const stored = this.#stored;
     const isNew = featureLevel > stored.featureLevel || levelInForce > stored.levelInForce;
-    if (!isNew || featureLevel < HOSTS_LEVEL_MIN || this.#isClosed) return Promise.resolve();
+    if (!isNew || featureLevel < FIRST_LEVEL_REQUIRING_HOSTS || this.#isClosed) return Promise.resolve();
     this.#wanted = {
       featureLevel: Math.max(this.#wanted.featureLevel, featureLevel),
       levelInForce: Math.max(this.#wanted.levelInForce, levelInForce),

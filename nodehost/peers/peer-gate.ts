@@ -20,7 +20,7 @@ import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import {
   type AddressBook,
   type Hello,
-  PEER_ANSWERED,
+  PEER_ERROR_PREFIX,
   type SnapshotChunks,
   type SnapshotHeader,
   type Transport,
@@ -111,7 +111,7 @@ export class PeerGate implements TransportHandler {
       env.logger.warn({ peer, code, message, byPeer }, byPeer ? "a peer refuses this host" : "a peer is refused");
     }
     if (!byPeer || (code !== "DL_ERR_DATA_STALE" && code !== "DL_ERR_HOST_CLONED")) return;
-    const said = message.slice(message.lastIndexOf(PEER_ANSWERED) + PEER_ANSWERED.length);
+    const said = message.slice(message.lastIndexOf(PEER_ERROR_PREFIX) + PEER_ERROR_PREFIX.length);
     this.refuse({ code, detail: `${peer} refuses this directory: ${said}; ${REFUSED_DIRECTORY_ADVICE}` });
   }
 

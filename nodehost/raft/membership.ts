@@ -36,7 +36,7 @@ export function setMembership(s: RaftState, membership: Membership): void {
 }
 
 /** Recomputes `isVoter` and `voterIds` from the current membership. */
-export function deriveFromMembership(s: RaftState): void {
+export function updateVoterFields(s: RaftState): void {
   const { membership } = s;
   s.isVoter = membership.voters.has(s.id);
   s.voterIds = [...membership.voters.keys(), ...membership.witnesses.keys()];
@@ -45,7 +45,7 @@ export function deriveFromMembership(s: RaftState): void {
 /** Updates all state that depends on the membership. */
 export function refreshMembership(s: RaftState): void {
   const { membership } = s;
-  deriveFromMembership(s);
+  updateVoterFields(s);
   s.lineage = Math.max(s.lineage, membership.lineage);
   for (const id of s.joining) if (!membership.nonVotings.has(id)) s.joining.delete(id);
   if (membership.removed.has(s.id)) s.removed ??= "removed";

@@ -111,7 +111,7 @@ export function isPrematurePromotion(s: RaftState, change: ConfigChange): boolea
 }
 
 /** Earliest deadline of all promotions. */
-export function promotionsEndMs(s: RaftState): TimeMs {
+export function earliestPromotionDeadlineMs(s: RaftState): TimeMs {
   let endMs = Number.POSITIVE_INFINITY;
   if (s.promotions.size === 0) return endMs;
   for (const { gaveUp, appendedAt, deadlineMs } of s.promotions.values()) {

@@ -23,7 +23,7 @@ import { mayWait, releaseEntries } from "./replication.js";
 import { canCampaign, resetElectionTimer } from "./roles.js";
 import { canPack, type PackedRaftState, pack, packedStatus, unpack } from "./row.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
-import { logAtStart, RaftState } from "./state.js";
+import { createInitialLog, RaftState } from "./state.js";
 import { avoidLeadership, deadlineMs, extendTimeoutsAfterStall, reconfigure, stepDown, tick } from "./timers.js";
 import { beginTransfer, isTransferring } from "./transfer.js";
 import type {
@@ -49,7 +49,7 @@ export class Raft implements RaftCore {
   #kept: RaftState | PackedRaftState;
 
   constructor(deps: RaftDeps) {
-    const s = new RaftState(deps, logAtStart(deps));
+    const s = new RaftState(deps, createInitialLog(deps));
     this.#kept = s;
     refreshMembership(s);
     s.log.commitEarlierConfigs();

@@ -10,7 +10,7 @@ import type { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import { leaseUntilMs } from "./lease.js";
 import { RaftLog } from "./log/index.js";
-import { deriveFromMembership } from "./membership.js";
+import { updateVoterFields } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput } from "./output.js";
 import type { Progress } from "./progress.js";
@@ -132,7 +132,7 @@ export function unpack(row: PackedRaftState): RaftState {
   const log = new RaftLog({ ...position, blocks: EMPTY_LIST, blocksPrecedingTerm: lastTerm, cacheBytesMax });
   const start = { hardState: { term, vote, commit: row.handedCommit }, membership, snapshot };
   const s = new RaftState({ config, reader, random, lostMs, crc32, nowMs, start }, log);
-  deriveFromMembership(s);
+  updateVoterFields(s);
   s.quiesced = true;
   s.counters = row.counters;
   s.role = row.role;

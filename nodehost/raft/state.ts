@@ -286,7 +286,7 @@ export class RaftState {
 }
 
 /** Creates the log of a starting replica from its recovered state. */
-export function logAtStart({ config, start }: RaftDeps): RaftLog {
+export function createInitialLog({ config, start }: RaftDeps): RaftLog {
   return new RaftLog({
     first: start.first,
     precedingTerm: start.precedingTerm,

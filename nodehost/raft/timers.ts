@@ -6,7 +6,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { ISOLATED_HEARTBEAT_TIMEOUTS } from "./constants.js";
 import { startElection } from "./election.js";
 import { askForLease } from "./lease.js";
-import { expirePromotions, promotionsEndMs } from "./promotion.js";
+import { earliestPromotionDeadlineMs, expirePromotions } from "./promotion.js";
 import { hasQuorumContact, sendDueHeartbeats } from "./replication.js";
 import { becomeFollower, canCampaign, resetElectionTimer } from "./roles.js";
 import type { RaftState } from "./state.js";
@@ -17,7 +17,8 @@ import type { TunableRaftConfig } from "./types.js";
 export function deadlineMs(s: RaftState): TimeMs {
   const never = Number.POSITIVE_INFINITY;
   if (s.quiesced) return never;
-  if (s.role === "leader") return Math.min(s.heartbeatDueMs, s.transfer?.deadlineMs ?? never, promotionsEndMs(s));
+  if (s.role === "leader")
+    return Math.min(s.heartbeatDueMs, s.transfer?.deadlineMs ?? never, earliestPromotionDeadlineMs(s));
   return s.isVoter && s.removed === undefined ? s.electionDeadlineMs : never;
 }
 

@@ -17,7 +17,7 @@ import { decompressedEntryCursor } from "./snappy.js";
 const CONSUMED_BLOCKS_MAX = 64;
 
 /** The index of a queued entry that cannot be read, and the reason. */
-export interface QueueDamage {
+export interface UnreadableEntry {
   readonly index: Index;
   readonly message: string;
 }
@@ -32,7 +32,7 @@ export class ApplyQueue {
   /** Entries that were taken and put back. They come out again before all others. */
   #returned: readonly Entry[] = [];
   #last: Index = 0;
-  #damage: QueueDamage | undefined;
+  #damage: UnreadableEntry | undefined;
 
   constructor(crc32: Crc32) {
     this.#crc32 = crc32;
@@ -44,7 +44,7 @@ export class ApplyQueue {
   }
 
   /** Set when the next entry cannot be read; `peek` then always returns undefined. */
-  get damage(): QueueDamage | undefined {
+  get damage(): UnreadableEntry | undefined {
     return this.#damage;
   }
 

@@ -13,7 +13,7 @@ import { type ExternalFile, externalFileName } from "./snapshot-files.js";
 import type { SnapshotParser } from "./snapshot-parser.js";
 
 /** The options of an `IncomingSnapshot`. */
-export interface IncomingOptions {
+export interface IncomingSnapshotOptions {
   readonly files: Files;
   /** Exists, and is empty or contains the partial files of an earlier transfer of the same stream. */
   readonly directory: string;
@@ -25,7 +25,7 @@ export interface IncomingOptions {
 }
 
 export class IncomingSnapshot {
-  readonly #options: IncomingOptions;
+  readonly #options: IncomingSnapshotOptions;
   #file: SnapshotFile;
   /** The external file that is being received; undefined while the snapshot file is. */
   #external: ExternalFile | undefined;
@@ -33,12 +33,12 @@ export class IncomingSnapshot {
   #externalsDone = 0;
   #sizeBytes = 0;
 
-  private constructor(options: IncomingOptions, file: SnapshotFile) {
+  private constructor(options: IncomingSnapshotOptions, file: SnapshotFile) {
     this.#options = options;
     this.#file = file;
   }
 
-  static async open(options: IncomingOptions): Promise<IncomingSnapshot> {
+  static async open(options: IncomingSnapshotOptions): Promise<IncomingSnapshot> {
     const { files, directory, fileName } = options;
     return new IncomingSnapshot(options, await SnapshotFile.open(files, `${directory}/${fileName}`));
   }

@@ -61,7 +61,7 @@ export function encodeFilesBlock(
  * Decodes the payload of the block that lists the external files. Its checksum must already be verified. Throws
  * MalformedError.
  */
-export function decodeFiles(payload: Uint8Array): ExternalFile[] {
+export function decodeFilesBlock(payload: Uint8Array): ExternalFile[] {
   const r = new ByteReader(payload);
   const count = r.u32();
   if (count < 1 || count > LIMITS.snapshotFilesMax)
@@ -102,7 +102,7 @@ export async function readFilesBlock(files: Files, path: string, crc32: Crc32): 
     if (new ByteReader(block).u32() !== crc32(block.subarray(4))) {
       throw new MalformedError("checksum of the list of external files does not match");
     }
-    return decodeFiles(block.subarray(SNAPSHOT_BLOCK_HEADER_BYTES));
+    return decodeFilesBlock(block.subarray(SNAPSHOT_BLOCK_HEADER_BYTES));
   } finally {
     await handle.close();
   }

@@ -80,7 +80,7 @@ export interface SnapshotHeader extends Omit<SnapshotMeta, "sizeBytes" | "direct
 }
 
 /** A decoded header and the size and checksum of the session area behind it. */
-export interface SnapshotHead {
+export interface DecodedSnapshotHeader {
   readonly header: SnapshotHeader;
   /** 0 if there is no session area. */
   readonly sessionBytes: number;
@@ -140,7 +140,7 @@ export function snapshotHeaderLength(prefix: Uint8Array): number {
 }
 
 /** Decodes the whole header. Throws MalformedError. */
-export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): SnapshotHead {
+export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): DecodedSnapshotHeader {
   const body = bytes.length - 4;
   if (body < SNAPSHOT_PREFIX_BYTES) throw new MalformedError(`snapshot header of ${bytes.length} bytes`);
   if (new ByteReader(bytes, body).u32() !== crc32(bytes.subarray(0, body))) {

@@ -10,7 +10,7 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { uncompress } from "./snappy.js";
-import { decodeFiles, type ExternalFile, FILES_BLOCK_BYTES_MAX } from "./snapshot-files.js";
+import { decodeFilesBlock, type ExternalFile, FILES_BLOCK_BYTES_MAX } from "./snapshot-files.js";
 import {
   chainBlockCrc,
   decodeSnapshotHeader,
@@ -138,7 +138,7 @@ export class SnapshotParser {
         case "block":
           return this.#block();
         case "files":
-          this.#files = decodeFiles(this.#checkedBlock());
+          this.#files = decodeFilesBlock(this.#checkedBlock());
           this.#next("blockHeader", SNAPSHOT_BLOCK_HEADER_BYTES);
           return undefined;
         default:

@@ -36,7 +36,7 @@ export function asStreamableStateMachine(
 }
 
 /** Everything from which a streamed snapshot is produced. `prepared` is the result of `prepareSnapshot`. */
-export interface StreamSource {
+export interface SnapshotStreamInput {
   readonly crc32: Crc32;
   readonly header: SnapshotHeader;
   readonly sessions: Uint8Array;
@@ -60,7 +60,7 @@ const END: IteratorResult<Uint8Array> = { done: true, value: undefined };
 export class StateMachineSnapshotStream implements SnapshotStream {
   readonly meta: SnapshotMeta;
   readonly chunks: AsyncIterable<Uint8Array>;
-  readonly #source: StreamSource;
+  readonly #source: SnapshotStreamInput;
   readonly #cancel = new AbortController();
   /** Resolves when the state machine has released the prepared state, after `chunks` was read to its end or closed. */
   readonly closed: Promise<void>;
@@ -73,7 +73,7 @@ export class StateMachineSnapshotStream implements SnapshotStream {
   #ended = false;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(source: StreamSource) {
+  constructor(source: SnapshotStreamInput) {
     this.#source = source;
     const { shardId, replicaId, index, term, membership } = source.header;
     this.meta = { shardId, replicaId, index, term, membership, sizeBytes: 0, directory: "" };

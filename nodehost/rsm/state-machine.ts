@@ -12,7 +12,7 @@
 import type { Env, Logger } from "../../shared/env/env.js";
 import type { OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
-import type { ChangeBudget } from "../../shared/types/change-budget.js";
+import type { UncommittedChangeBudget } from "../../shared/types/change-budget.js";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
 
 /** The result of one command. Keep it small. */
@@ -243,7 +243,7 @@ export interface PartialUpdate {
  * after a crash. @internal
  */
 export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
-  readonly changes?: ChangeBudget;
+  readonly changes?: UncommittedChangeBudget;
   readonly shared?: SharedStoreResources;
 }
 

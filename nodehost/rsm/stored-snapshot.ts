@@ -37,7 +37,7 @@ export interface StoredSnapshotLocation {
 }
 
 /** What precedes the payload in a stored snapshot: the header and the encoded session table. */
-export interface StoredHead {
+export interface HeaderAndSessions {
   readonly header: SnapshotHeader;
   readonly sessions: Uint8Array;
 }
@@ -52,7 +52,7 @@ export class StoredSnapshot {
   }
 
   /** Reads header and session area, and no more of the payload than their chunks contain. */
-  async head(): Promise<StoredHead> {
+  async head(): Promise<HeaderAndSessions> {
     const file = this.#file;
     let header: SnapshotHeader | undefined;
     let sessions: Uint8Array = new Uint8Array(0);

@@ -13,8 +13,8 @@ import {
 } from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
 
-/** What `DiskCheck` needs from `checkStateMachine`. */
-export interface DiskCheckParts {
+/** What `OnDiskMachineCheck` needs from `checkStateMachine`. */
+export interface OnDiskMachineCheckOptions {
   readonly disk: KitDisk;
   readonly commands: readonly Uint8Array[];
   /** Creates a state machine and opens it. Throws unless `open` returns an index within the range. */
@@ -25,16 +25,16 @@ export interface DiskCheckParts {
   readonly report: (check: "restart" | "crash", message: string) => void;
 }
 
-type CheckName = Parameters<DiskCheckParts["report"]>[0];
+type CheckName = Parameters<OnDiskMachineCheckOptions["report"]>[0];
 
 /** Checks that an on-disk state machine has the right state after restarts and crashes. */
-export class DiskCheck {
-  readonly #parts: DiskCheckParts;
+export class OnDiskMachineCheck {
+  readonly #parts: OnDiskMachineCheckOptions;
   /** Expected results of each command, and expected state hashes after 0, 1, 2, … commands. */
   readonly #results: string[] = [];
   readonly #hashes: (string | undefined)[] = [];
 
-  constructor(parts: DiskCheckParts) {
+  constructor(parts: OnDiskMachineCheckOptions) {
     this.#parts = parts;
   }
 

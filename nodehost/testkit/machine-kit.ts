@@ -11,7 +11,7 @@
  */
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputBytesList } from "../../shared/input/input-bytes.js";
-import { KINDS } from "../api/check-options.js";
+import { STATE_MACHINE_KINDS } from "../api/check-options.js";
 import { checkStateMachineMethods, createAppStateMachine } from "../rsm/create-machine.js";
 import {
   concat,
@@ -25,7 +25,7 @@ import {
 } from "../rsm/machine-driver.js";
 import { hashProblem, openResultProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
-import { DiskCheck } from "./machine-kit-disk.js";
+import { OnDiskMachineCheck } from "./machine-kit-disk.js";
 
 /** A violated rule of the contract, and the symptom. */
 export interface MachineProblem {
@@ -183,7 +183,7 @@ class Check {
   }
 
   async #onDisk(): Promise<void> {
-    const check = new DiskCheck({
+    const check = new OnDiskMachineCheck({
       disk: this.#disk,
       commands: this.#commands,
       open: async (place, indexes) => {
@@ -286,7 +286,8 @@ class Check {
 
   async #machine(replicaId: number, place: MachinePlace): Promise<StateMachineTestDriver> {
     const { name, kind } = this.#app;
-    if (!KINDS.includes(kind)) throw new Error(`app "${name}" has kind ${kind}, expected one of ${KINDS.join(", ")}`);
+    if (!STATE_MACHINE_KINDS.includes(kind))
+      throw new Error(`app "${name}" has kind ${kind}, expected one of ${STATE_MACHINE_KINDS.join(", ")}`);
     const made = await createAppStateMachine(this.#app, { shardId: 1, replicaId }, place);
     const warning = checkStateMachineMethods(made);
     // Any other missing method is reported by the check that calls it.

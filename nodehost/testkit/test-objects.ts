@@ -19,7 +19,12 @@ import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { invalid, mismatch } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
-import { CallWarnings, checkKeysOptions, type OnWarning, splitCaller } from "../../shared/objects/call-warnings.js";
+import {
+  CallWarnings,
+  checkKeysOptions,
+  extractCallerOption,
+  type OnWarning,
+} from "../../shared/objects/call-warnings.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
 import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../shared/objects/find.js";
@@ -357,7 +362,7 @@ export class TestObjects extends Administration implements FeedClient {
     options: { caller?: string | undefined },
     onWarning: OnWarning,
   ) {
-    const { caller, others } = splitCaller(options, onWarning);
+    const { caller, others } = extractCallerOption(options, onWarning);
     await this.#started;
     try {
       yield* findAcrossShards(createShardFinders(this.#route(caller), [SHARD]), target, others, onWarning);
@@ -373,7 +378,7 @@ export class TestObjects extends Administration implements FeedClient {
     collection: Name,
     options: FollowOptions<number | string> & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    const { caller, others } = splitCaller(options, this.#warnings.at(this.follow));
+    const { caller, others } = extractCallerOption(options, this.#warnings.at(this.follow));
     const transport = createFollowTransport(this.#route(caller), async () => SHARD);
     const rows = followCollection(
       transport,

@@ -22,7 +22,7 @@ export interface DataOptions extends DataPlace {
 }
 
 /** The locked data directory of a stopped host, with its log and snapshots open. */
-export interface OpenData {
+export interface OpenDataDirectory {
   readonly env: Env;
   readonly files: Files;
   readonly hostId: string;
@@ -48,7 +48,10 @@ export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T
  * with DL_ERR_INVALID_ARGUMENT if no host has used the directory, or with an error of opening the log, such as
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_DATA_LOST.
  */
-export async function withOpenDataDirectory<T>(options: DataOptions, work: (data: OpenData) => Promise<T>): Promise<T> {
+export async function withOpenDataDirectory<T>(
+  options: DataOptions,
+  work: (data: OpenDataDirectory) => Promise<T>,
+): Promise<T> {
   const env = options.env ?? createRealEnv();
   const files = options.files ?? createRealFiles();
   const paths = dataPaths(options);
@@ -84,7 +87,7 @@ function notAHost(dataDir: string): OpError {
 }
 
 /** The replica of the shard in this directory. `replicaId` is required if there are several. */
-export function findStoredReplica(data: OpenData, shardId: ShardId, replicaId?: ReplicaId): RecoveredReplica {
+export function findStoredReplica(data: OpenDataDirectory, shardId: ShardId, replicaId?: ReplicaId): RecoveredReplica {
   const here = data.logDb.list().present.filter((key) => key.shardId === shardId);
   const ids = here.map((key) => key.replicaId).join(", ");
   const chosen = replicaId === undefined ? here : here.filter((key) => key.replicaId === replicaId);

@@ -22,7 +22,7 @@ import { checkSnapshot } from "./inspect.js";
 import {
   type DataOptions,
   findStoredReplica,
-  type OpenData,
+  type OpenDataDirectory,
   withOpenDataDirectory,
   withTypedDiskErrors,
 } from "./open-data.js";
@@ -110,7 +110,7 @@ export function reconfigureShard(options: ReconfigureOptions): Promise<Reconfigu
 
 function withReplica<T>(
   options: SurvivorOptions,
-  work: (data: OpenData, replica: RecoveredReplica, scope: TokenScope) => Promise<T>,
+  work: (data: OpenDataDirectory, replica: RecoveredReplica, scope: TokenScope) => Promise<T>,
 ): Promise<T> {
   const { shardId, dataDir } = options;
   return withTypedDiskErrors(`reconfiguring shard ${shardId}`, () =>
@@ -134,7 +134,7 @@ function planOf({ survivors, members, force }: ReconfigureOptions, scope: TokenS
   throw new OpError("DL_ERR_UNSAFE", `${what}; add their tokens, or keep them switched off and force it`);
 }
 
-async function survivorOf({ logDb, snapshots }: OpenData, replica: RecoveredReplica): Promise<Survivor> {
+async function survivorOf({ logDb, snapshots }: OpenDataDirectory, replica: RecoveredReplica): Promise<Survivor> {
   const { shardId, replicaId, bootstrap, snapshot, last } = replica;
   if (shardId === MASTER_SHARD || JSON.parse(bootstrap.config).managed === true) {
     const verb = shardId === MASTER_SHARD ? "master recover" : "recover";
@@ -160,7 +160,11 @@ async function survivorOf({ logDb, snapshots }: OpenData, replica: RecoveredRepl
   };
 }
 
-async function isInstalled({ logDb }: OpenData, replica: RecoveredReplica, plan: MembershipPlan): Promise<boolean> {
+async function isInstalled(
+  { logDb }: OpenDataDirectory,
+  replica: RecoveredReplica,
+  plan: MembershipPlan,
+): Promise<boolean> {
   const membership = await membershipAtLogEnd(logDb, replica);
   const found = [...membersOf(membership)];
   const isSame = found.length === plan.members.size && found.every(([id, target]) => plan.members.get(id) === target);

@@ -199,13 +199,13 @@ export function writeError(w: ByteWriter, error: OpError): void {
 }
 
 /** Prefix of errors that the peer sent. */
-export const PEER_ANSWERED = "the peer answered: ";
+export const PEER_ERROR_PREFIX = "the peer answered: ";
 
 /** Decodes an error from the peer. A code that this version does not know becomes DL_ERR_REJECTED. */
 export function readError(r: ByteReader): OpError {
   const code = r.text();
   const detail = r.text();
-  if (isErrorCode(code)) return new OpError(code, `${PEER_ANSWERED}${detail}`);
+  if (isErrorCode(code)) return new OpError(code, `${PEER_ERROR_PREFIX}${detail}`);
   return new OpError("DL_ERR_REJECTED", `the peer answered ${code.slice(0, 64)}: ${detail}`);
 }
 

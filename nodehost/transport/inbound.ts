@@ -15,7 +15,7 @@ import { readPulse } from "./pulse-codec.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
 
 /** The part of the transport that an accepted connection needs. */
-export interface InboundHost {
+export interface InboundTransport {
   readonly core: TransportCore;
   /** Reserves capacity for one incoming snapshot. Returns false if the maximum number is already being received. */
   takeSnapshotSlot(): boolean;
@@ -27,7 +27,7 @@ export interface InboundHost {
 
 /** A connection that this host has accepted. It receives either Raft messages or one snapshot. */
 export class Inbound implements ConnectionOwner {
-  readonly #host: InboundHost;
+  readonly #host: InboundTransport;
   readonly #core: TransportCore;
   readonly #connection: Connection;
   #peer: Hello | undefined;
@@ -36,7 +36,7 @@ export class Inbound implements ConnectionOwner {
   #ackTimer: TimerHandle | undefined;
 
   /** If `refusal` is set, the peer only gets this error. */
-  constructor(host: InboundHost, socket: Socket, refusal?: OpError) {
+  constructor(host: InboundTransport, socket: Socket, refusal?: OpError) {
     this.#host = host;
     this.#core = host.core;
     this.#connection = new Connection({ core: host.core, socket, owner: this, refusal });

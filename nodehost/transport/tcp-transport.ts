@@ -14,7 +14,7 @@ import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
 import { formatAddress, isWildcard, parseAddress } from "./address.js";
 import { type DetailedStats, TransportCore } from "./core.js";
 import { checkExpectedHost, Lane, type LocalHello } from "./hello.js";
-import { Inbound, type InboundHost } from "./inbound.js";
+import { Inbound, type InboundTransport } from "./inbound.js";
 import { DEFAULT_TRANSPORT_LIMITS, type TransportLimits } from "./limits.js";
 import { dial, Peer } from "./peer.js";
 import type { AddressBook, Hello, SnapshotHeader, SnapshotRange, Transport, TransportHandler } from "./port.js";
@@ -47,7 +47,7 @@ export function createTcpTransport(options: TcpTransportOptions): TcpTransport {
   return new TcpTransport(options);
 }
 
-export class TcpTransport implements Transport, InboundHost {
+export class TcpTransport implements Transport, InboundTransport {
   readonly core: TransportCore;
   readonly #listenAddress: string;
   readonly #advertiseAddress: string | undefined;

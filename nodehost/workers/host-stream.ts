@@ -6,7 +6,7 @@ import type { SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/index.j
 import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";
 
 /** The host's end of one snapshot stream to or from a state machine in a worker thread. */
-export class HostStream {
+export class HostSnapshotEndpoint {
   readonly #sink: SnapshotSink | undefined;
   readonly #files: SnapshotFiles | undefined;
   readonly #chunks: AsyncIterator<Uint8Array> | undefined;

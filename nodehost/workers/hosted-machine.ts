@@ -11,7 +11,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { copyResult, type Result, resultsProblem, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
 import { type Answer, copyIfView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
-import { type SendStreamRequest, ThreadSink, threadSource } from "./thread-streams.js";
+import { type SendStreamRequest, WorkerSnapshotSink, workerSnapshotSource } from "./thread-streams.js";
 
 const BATCH_ENTRIES_MAX = 256;
 
@@ -53,7 +53,7 @@ export class WorkerStateMachineRunner {
       case "save":
         return this.#save(request, signal);
       case "recover": {
-        const source = threadSource(this.#parts.ask, request.stream);
+        const source = workerSnapshotSource(this.#parts.ask, request.stream);
         await machine.recoverFromSnapshot(source, signal, request.files);
         return {};
       }
@@ -74,7 +74,7 @@ export class WorkerStateMachineRunner {
 
   async #save(request: { readonly stream: number; readonly prepared: number }, signal: AbortSignal): Promise<Answer> {
     const { kind, machine } = this.#parts.machine;
-    const sink = new ThreadSink(this.#parts.ask, request.stream);
+    const sink = new WorkerSnapshotSink(this.#parts.ask, request.stream);
     if (kind === "memory") await machine.saveSnapshot(sink, signal, sink);
     else {
       const prepared = this.#prepared.get(request.prepared);

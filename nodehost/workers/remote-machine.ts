@@ -20,13 +20,13 @@ import {
   type StateMachine,
   type StateMachineWithKind,
 } from "../rsm/index.js";
-import { HostStream } from "./host-stream.js";
+import { HostSnapshotEndpoint } from "./host-stream.js";
 import { type Answer, copyIfView } from "./protocol.js";
 import { packEntries, unpackEntries, unpackResults } from "./records.js";
 import type { StateMachineThread, StateMachineThreadPool } from "./threads.js";
 
 /** The replica for which a worker thread creates a state machine, and the kind of that state machine. */
-export interface RemoteReplica {
+export interface WorkerStateMachineParams {
   readonly kind: StateMachineWithKind["kind"];
   readonly shardId: number;
   readonly replicaId: number;
@@ -69,7 +69,10 @@ export class WorkerStateMachineProxy {
   /**
    * Creates the state machine in a worker thread. Rejects with DL_ERR_APP_INVALID, or with the error of the factory.
    */
-  static async create(threads: StateMachineThreadPool, replica: RemoteReplica): Promise<WorkerStateMachineProxy> {
+  static async create(
+    threads: StateMachineThreadPool,
+    replica: WorkerStateMachineParams,
+  ): Promise<WorkerStateMachineProxy> {
     const remote = new WorkerStateMachineProxy(threads.choose());
     try {
       const { value } = await remote.#thread.call({ machine: remote.#machine, to: "create", ...replica });
@@ -189,18 +192,18 @@ export class WorkerStateMachineProxy {
     ends: { readonly sink: SnapshotSink; readonly files?: SnapshotFiles },
     signal: AbortSignal,
   ): Promise<void> {
-    await this.#streamed(new HostStream(ends), (stream) => {
+    await this.#streamed(new HostSnapshotEndpoint(ends), (stream) => {
       return this.#thread.call({ machine: this.#machine, to: "save", stream, prepared }, signal);
     });
   }
 
   async #recover(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void> {
-    await this.#streamed(new HostStream({ source }), (stream) => {
+    await this.#streamed(new HostSnapshotEndpoint({ source }), (stream) => {
       return this.#thread.call({ machine: this.#machine, to: "recover", stream, files }, signal);
     });
   }
 
-  async #streamed(stream: HostStream, work: (id: number) => Promise<unknown>): Promise<void> {
+  async #streamed(stream: HostSnapshotEndpoint, work: (id: number) => Promise<unknown>): Promise<void> {
     try {
       await this.#thread.withStream(stream, work);
     } catch (error) {

@@ -14,7 +14,7 @@ const NO_METADATA = new Uint8Array(0);
 export type SendStreamRequest = (request: StreamRequest) => Promise<Answer>;
 
 /** Collects small writes into chunks. Call `finish` after the state machine has written everything. */
-export class ThreadSink implements SnapshotSink, SnapshotFiles {
+export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
   readonly #ask: SendStreamRequest;
   readonly #stream: number;
   #chunk = new Uint8Array(0);
@@ -62,7 +62,7 @@ export class ThreadSink implements SnapshotSink, SnapshotFiles {
 }
 
 /** The snapshot source in a worker thread. It requests one chunk at a time from the host's end of the stream. */
-export async function* threadSource(ask: SendStreamRequest, stream: number): AsyncGenerator<Uint8Array> {
+export async function* workerSnapshotSource(ask: SendStreamRequest, stream: number): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { bytes } = await ask({ to: "next", stream });
     if (bytes === undefined) return;

@@ -12,11 +12,11 @@ import { Worker } from "node:worker_threads";
 import { OpError } from "../../shared/errors.js";
 import { MachineLost } from "../rsm/index.js";
 import { Channel } from "./channel.js";
-import type { HostStream } from "./host-stream.js";
+import type { HostSnapshotEndpoint } from "./host-stream.js";
 import type { Answer, StateMachineRequest, StreamRequest } from "./protocol.js";
 
 /** The options of a `StateMachineThreadPool`. */
-export interface ThreadsOptions {
+export interface ThreadPoolOptions {
   /** See ThreadSetup. */
   readonly module: string;
   readonly exportName: string;
@@ -26,10 +26,10 @@ export interface ThreadsOptions {
 }
 
 export class StateMachineThreadPool {
-  readonly #options: ThreadsOptions;
+  readonly #options: ThreadPoolOptions;
   readonly #threads = new Set<StateMachineThread>();
 
-  constructor(options: ThreadsOptions) {
+  constructor(options: ThreadPoolOptions) {
     this.#options = options;
   }
 
@@ -55,13 +55,13 @@ export class StateMachineThread {
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   /** The state machines in this thread, with the callback for a lost state machine. */
   readonly #machines = new Map<number, () => void>();
-  readonly #streams = new Map<number, HostStream>();
+  readonly #streams = new Map<number, HostSnapshotEndpoint>();
   readonly #onEnd: () => void;
   #ids = 0;
   #calls = 0;
   #ended = false;
 
-  constructor(options: ThreadsOptions, onEnd: () => void) {
+  constructor(options: ThreadPoolOptions, onEnd: () => void) {
     const { module, exportName, heapMiB } = options;
     this.#onEnd = onEnd;
     this.#worker = new Worker(new URL("./machine-thread.js", import.meta.url), {
@@ -127,7 +127,7 @@ export class StateMachineThread {
   }
 
   /** Registers the host's end of a stream while `work` runs, and passes the stream's number to `work`. */
-  async withStream<T>(stream: HostStream, work: (id: number) => Promise<T>): Promise<T> {
+  async withStream<T>(stream: HostSnapshotEndpoint, work: (id: number) => Promise<T>): Promise<T> {
     this.#ids += 1;
     const id = this.#ids;
     this.#streams.set(id, stream);

@@ -48,7 +48,7 @@ export interface ConnectOptions {
 }
 
 /** The broker, as its sessions see it. */
-export interface SessionOwner {
+export interface BrokerSessionContext {
   readonly env: Pick<Env, "timers" | "logger">;
   readonly limits: SessionLimits;
   readonly authRequired: boolean;
@@ -70,7 +70,7 @@ const LINGER_MS = 1000;
 
 export class BrokerSession implements CommandSink {
   readonly id: number;
-  readonly #owner: SessionOwner;
+  readonly #owner: BrokerSessionContext;
   readonly #socket: Socket;
   readonly #output: ClientOutput;
   readonly #parser: CommandParser;
@@ -80,7 +80,7 @@ export class BrokerSession implements CommandSink {
   #pingsOut = 0;
   #timer: TimerHandle | undefined;
 
-  constructor(owner: SessionOwner, socket: Socket, id: number) {
+  constructor(owner: BrokerSessionContext, socket: Socket, id: number) {
     this.#owner = owner;
     this.#socket = socket;
     this.id = id;

@@ -18,10 +18,10 @@ import { InterestTrie } from "./broker-interest.js";
 import type { PublishCommand } from "./broker-parser.js";
 import {
   BrokerSession,
+  type BrokerSessionContext,
   type BrokerSubscription,
   type ConnectOptions,
   type SessionLimits,
-  type SessionOwner,
 } from "./broker-session.js";
 
 export interface EmbeddedBrokerOptions {
@@ -77,7 +77,7 @@ export async function startEmbeddedBroker(options: EmbeddedBrokerOptions = {}): 
   return broker;
 }
 
-class Broker implements EmbeddedBroker, SessionOwner {
+class Broker implements EmbeddedBroker, BrokerSessionContext {
   readonly env: Pick<Env, "timers" | "logger" | "random">;
   readonly limits: SessionLimits;
   readonly authRequired: boolean;

@@ -19,7 +19,7 @@ import { ByteWriter } from "../codec/bytes.js";
 import { type Env, silentLogger } from "../env/env.js";
 import { oncePerMinute } from "../env/line-budget.js";
 import { errorText, OpError } from "../errors.js";
-import { MessageKeys, type MutualTls, openCertificates } from "../tls/index.js";
+import { MessageSigner, type MutualTls, openCertificates } from "../tls/index.js";
 import { type ControlSignature, splitSignature, withSignature } from "../wire/signature-codec.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, ControlSignatures, RequestOptions } from "./port.js";
 
@@ -82,7 +82,7 @@ export function signedBus(
 class SignedBus implements Bus {
   readonly #bus: Bus;
   readonly #options: SignedBusOptions;
-  readonly #keys: MessageKeys;
+  readonly #keys: MessageSigner;
   readonly #sender: Uint8Array;
   readonly #mayLog: (kind: string) => boolean;
   readonly #subscriptions = new Set<BusSubscription>();
@@ -94,7 +94,7 @@ class SignedBus implements Bus {
     this.#options = options;
     // The transport watches the same files and logs their renewal and expiry, so this instance does not log.
     const certificates = openCertificates(mutualTls, "host", { ...env, logger: silentLogger });
-    this.#keys = new MessageKeys(certificates, env);
+    this.#keys = new MessageSigner(certificates, env);
     this.#sender = Buffer.from(env.random.hex(8), "hex");
     this.#mayLog = oncePerMinute(env.now);
   }

@@ -82,7 +82,7 @@ export function isAbandonedRestoreFailure(failure: string): boolean {
 }
 
 /** True for the reported fault of a replica whose state machine has failed. */
-export function isFenced(fault: string): boolean {
+export function isFencedFault(fault: string): boolean {
   return fault.startsWith("fenced");
 }
 

@@ -62,7 +62,7 @@ export function isInErrorHandler(): boolean {
  * Wraps `onError` in a function that never throws. The wrapper calls `onError` in a microtask, so it never interrupts
  * the host's own code, and outside of the async context of effects and callers.
  */
-export function guardedHandler(
+export function guardErrorHandler(
   onError: ErrorHandler,
   env: { readonly logger: Logger; now(): number },
 ): (error: unknown, source: ErrorSource) => void {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SlowCalls } from "../scheduling/slow-calls.js";
+import { SlowCallLogger } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
 import { LINES_PER_PERIOD, LogRateLimiter, oncePerMinute } from "./line-budget.js";
 
@@ -59,7 +59,7 @@ test("a slow call is printed only if it ran for a second, and without its key", 
     () => 0,
     (text) => lines.push(text),
   );
-  const slowCalls = new SlowCalls(logger);
+  const slowCalls = new SlowCallLogger(logger);
   for (const runMs of [250, 999, 1_000]) slowCalls.log({ shardId: 1, key: "ann@example.com", method: "a", runMs }, 0);
   assert.equal(lines.length, 1);
   assert.match(lines[0] ?? "", /\(shardId=1, method="a", runMs=1000\)$/);

@@ -75,7 +75,7 @@ export function checkKeysOptions(options: unknown, known: readonly string[], onW
  * Separates the option `caller` of `TestObjects` from the client options. Warns if `options` is not a plain object,
  * because a real client would reject it.
  */
-export function splitCaller(
+export function extractCallerOption(
   options: { readonly caller?: string | undefined },
   onWarning: OnWarning,
 ): { readonly caller: string | undefined; readonly others: object } {

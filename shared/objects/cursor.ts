@@ -8,7 +8,7 @@
 import { invalid } from "../input/arguments.js";
 
 /** Maximum of the option `last`. */
-export const LAST_ROWS_MAX = 10_000;
+export const FOLLOW_LAST_ROWS_MAX = 10_000;
 
 /** The position of a `follow` reader in a collection. */
 export interface FollowPosition {
@@ -61,8 +61,8 @@ export function parseFollowStart({
   const key = after === undefined ? 0 : after;
   const position = isCount(key) ? { born: 0, after: key } : typeof key === "string" ? readCursor(key) : undefined;
   if (position === undefined) throw wrong("after", after, "a whole number from 0, or the cursor of a row");
-  if (last !== undefined && !(isCount(last) && last <= LAST_ROWS_MAX)) {
-    throw wrong("last", last, `a whole number from 0 to ${LAST_ROWS_MAX}`);
+  if (last !== undefined && !(isCount(last) && last <= FOLLOW_LAST_ROWS_MAX)) {
+    throw wrong("last", last, `a whole number from 0 to ${FOLLOW_LAST_ROWS_MAX}`);
   }
   if (last !== undefined && after !== undefined) throw invalid("follow has both after and last, expected one of them");
   if (untilRemoved !== undefined && typeof untilRemoved !== "boolean") {

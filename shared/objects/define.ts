@@ -20,7 +20,7 @@ import type {
   Schemas,
 } from "./definition.js";
 import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
-import { checkSteps, migrationOf } from "./migration.js";
+import { checkMigrationSteps, migrationOf } from "./migration.js";
 import { describeWithoutContent } from "./order.js";
 import type { InferredFrom, NotAsync, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
@@ -228,7 +228,7 @@ function checkHooks(name: string, definition: Omit<Hooks<object>, "migrate"> & {
     throw invalid(`${name}: "version" is ${describeWithoutContent(version)}, expected a whole number from 1`);
   if (migrate !== undefined && version === 1)
     throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
-  checkSteps(`${name}.migrate`, migrate, version);
+  checkMigrationSteps(`${name}.migrate`, migrate, version);
 }
 
 function indexesOf(type: string, given: unknown): object {
@@ -248,7 +248,7 @@ function checkCollections(name: string, parts: { collections?: unknown; version?
       if ((parts.version ?? 1) === 1) {
         throw invalid(`${name}: "migrate" of collections.${what} would never run: set "version" to 2 or more`);
       }
-      checkSteps(`${name}: migrate of collections.${what}`, value["migrate"], parts.version ?? 1);
+      checkMigrationSteps(`${name}: migrate of collections.${what}`, value["migrate"], parts.version ?? 1);
     }
     // A followable collection must not share its name with a method, because `authorize` gets only the name and could
     // not tell them apart.
@@ -306,14 +306,14 @@ function namedParts(type: string, kind: keyof typeof NAMED_PARTS, parts: unknown
   if (!isPlain(parts)) throw invalid(`${type}: "${kind}" must be an object, such as ${example}`);
   const entries = Object.entries(parts);
   if (entries.length > max) throw invalid(`${type} has ${entries.length} ${kind}, but the limit is ${max}`);
-  const [wrong] = entries.find(([name]) => !isPartName(name)) ?? [];
+  const [wrong] = entries.find(([name]) => !isValidDefinitionPartName(name)) ?? [];
   if (wrong === undefined) return entries;
   const rule = wrong !== "" && RESERVED.includes(wrong) ? "is reserved" : "must have 1 to 64 printable characters";
   throw invalid(`${type}: the name ${JSON.stringify(wrong)} in "${kind}" ${rule}`);
 }
 
 /** True if a collection, an index or an effect may have this name. */
-export function isPartName(name: string): boolean {
+export function isValidDefinitionPartName(name: string): boolean {
   return PART_NAME.test(name) && !RESERVED.includes(name);
 }
 

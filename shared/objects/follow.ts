@@ -88,7 +88,7 @@ export type UsersByStamp = ReadonlyMap<string, readonly string[]>;
 export const PAGE_READERS_MAX = 1_000;
 
 /** Asks for the rows after the key `after`. If `last` is set, asks instead for that number of rows from the end. */
-export interface PageRequest extends FollowedCollection {
+export interface FollowPageRequest extends FollowedCollection {
   readonly after: number;
   readonly last?: number | undefined;
   /**
@@ -103,7 +103,7 @@ export interface PageRequest extends FollowedCollection {
   readonly namesReaders?: true;
 }
 
-/** A shard's answer to a `PageRequest`: some rows, and the current end of the collection. */
+/** A shard's answer to a `FollowPageRequest`: some rows, and the current end of the collection. */
 export interface FollowedPage extends CollectionTail {
   /** The users in the request's `readers` whom `authorize` has refused, and who must not get this page. */
   readonly refused?: readonly string[];
@@ -115,7 +115,7 @@ export interface FollowedPage extends CollectionTail {
 
 /** Sends the requests of `follow` to the hosts. */
 export interface FollowTransport {
-  page(request: PageRequest, signal: AbortSignal): Promise<FollowedPage>;
+  page(request: FollowPageRequest, signal: AbortSignal): Promise<FollowedPage>;
   /** Watches a query, and yields its answers until the signal aborts. */
   watch(query: Message, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
@@ -142,7 +142,7 @@ export interface FollowHooks {
 }
 
 /** Returns the query that is watched in order to learn the end (`CollectionTail`) of a collection. */
-export function tailQueryOf(followed: FollowedCollection & Pick<PageRequest, "namesReaders">): Message {
+export function tailQueryOf(followed: FollowedCollection & Pick<FollowPageRequest, "namesReaders">): Message {
   return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 

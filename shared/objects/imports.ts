@@ -14,7 +14,7 @@ export const RecordResult = {
  * The result of importing a page: one `RecordResult` per record if the page had an `ImportMode`, and otherwise the
  * number of objects that were written.
  */
-export type PageResult = Uint8Array | number;
+export type ImportPageResult = Uint8Array | number;
 
 /**
  * Options for an import that suspends the timers of the imported objects. A client that sends a mode must later resume

@@ -45,7 +45,7 @@ export function migrationOf(what: string, given: unknown): Migrate {
 }
 
 /** Throws if a migration step converts to a version that is higher than `version`, the version of the object type. */
-export function checkSteps(what: string, migrate: unknown, version: number): void {
+export function checkMigrationSteps(what: string, migrate: unknown, version: number): void {
   const last: number = Object(migrate)[VERSIONS]?.at(-1) ?? 0;
   if (last > version) throw invalid(`${what} has a step ${last}, but "version" is ${version}: raise it to ${last}`);
 }

@@ -13,13 +13,13 @@ import type { ShardId } from "../types/ids.js";
 import type { ChangedObject, ChangeLogStatus, ChangesPage, ChangesRequest, RemovedObject } from "./changes.js";
 import type { Row } from "./collection.js";
 import { checkWholeNumber } from "./collection.js";
-import { LAST_ROWS_MAX } from "./cursor.js";
+import { FOLLOW_LAST_ROWS_MAX } from "./cursor.js";
 import { checkKey } from "./define.js";
 import { parseBacklogRequest } from "./feed-backlog.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { PAGE_HITS } from "./find.js";
-import type { FollowedCollection, FollowedPage, PageRequest } from "./follow.js";
-import type { ImportId, ImportMode, ImportState, PageResult } from "./imports.js";
+import type { FollowedCollection, FollowedPage, FollowPageRequest } from "./follow.js";
+import type { ImportId, ImportMode, ImportPageResult, ImportState } from "./imports.js";
 import { type EffectCallMessage, readEffectCallMessage, writeEffectCallMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
@@ -169,7 +169,7 @@ export function sizeOfRowsAndTimers({ collections = [], timers = [] }: EncodedRe
 }
 
 /** The argument of the operation `export`: a request for the objects of one type whose keys follow `after`. */
-export interface ExportPage {
+export interface ExportPageRequest {
   readonly type: string;
   readonly after: string | undefined;
   /** True if the client can read collections, objects without a prototype, and holes in arrays. Version 0.2 cannot. */
@@ -183,14 +183,14 @@ export interface ExportPage {
   readonly withRevisions?: boolean;
   /**
    * `records` and `bytes` limit the size of the answer. They override the defaults in `EXPORT_PAGE_LIMITS`, and may be
-   * up to `EXPORT_PAGES_MAX` times as large. Hosts before version 0.5 ignore them.
+   * up to `EXPORT_PAGE_SCALE_MAX` times as large. Hosts before version 0.5 ignore them.
    */
   readonly records?: number;
   readonly bytes?: number;
 }
 
 /** The highest multiple of `EXPORT_PAGE_LIMITS` that a client may request for one page of an export. */
-export const EXPORT_PAGES_MAX = 8;
+export const EXPORT_PAGE_SCALE_MAX = 8;
 
 /** A change of the feed as a shard sends it. The optional fields are present only with `asRecords`. */
 export type EncodedChange =
@@ -517,7 +517,7 @@ export interface TaskSelection {
 }
 
 /** The argument of the operation `amend`: an operator's request to retry or drop tasks, or to remove objects. */
-export interface TaskRepair extends TaskSelection {
+export interface TaskRepairRequest extends TaskSelection {
   /**
    * `drop` removes failing tasks. `dropAll` also removes unfinished messages and effects. `dropGivenUp` removes only
    * effects that were given up. `remove` removes objects together with their tasks.
@@ -546,7 +546,7 @@ export interface AmendedCounts {
 }
 
 /** The result of one call of the operation `amend`. `next` is the position at which the next call continues. */
-export type RepairedPage = AmendedCounts & { readonly next: Cursor | undefined };
+export type TaskRepairPage = AmendedCounts & { readonly next: Cursor | undefined };
 
 /** A shard's answer to a delivery of messages from another shard. */
 export interface DeliveryReceipt {
@@ -640,7 +640,7 @@ export const OPERATIONS = {
   }),
 
   find: operation<FindRequest, FoundPage>({ role: "data", parse: parseFind }),
-  follow: operation<PageRequest, FollowedPage>({
+  follow: operation<FollowPageRequest, FollowedPage>({
     role: "data",
     isOpenToBrowsers: true,
     parse: parseFollow,
@@ -691,10 +691,10 @@ export const OPERATIONS = {
     parse: fields((given) => ({ ...objectNameOf(given), withGivenUp: given["withGivenUp"] === true })),
   }),
   failing: operation<TaskSelection, FailingPage>({ role: "admin", parse: fields((given) => given) }),
-  amend: operation<TaskRepair, RepairedPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
+  amend: operation<TaskRepairRequest, TaskRepairPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
 
   /** Exports the next page of the objects of one type. An empty page ends the export. */
-  export: operation<ExportPage, readonly EncodedRecord[]>({
+  export: operation<ExportPageRequest, readonly EncodedRecord[]>({
     role: "admin",
     parse: fields(
       ({
@@ -711,8 +711,8 @@ export const OPERATIONS = {
         exact: exact === true,
         withStamps: withStamps === true,
         withRevisions: withRevisions === true,
-        records: checkWholeNumber(records, "the records of a page", EXPORT_PAGES_MAX * EXPORT_PAGE_LIMITS.records),
-        bytes: checkWholeNumber(bytes, "the bytes of a page", EXPORT_PAGES_MAX * EXPORT_PAGE_LIMITS.bytes),
+        records: checkWholeNumber(records, "the records of a page", EXPORT_PAGE_SCALE_MAX * EXPORT_PAGE_LIMITS.records),
+        bytes: checkWholeNumber(bytes, "the bytes of a page", EXPORT_PAGE_SCALE_MAX * EXPORT_PAGE_LIMITS.bytes),
       }),
     ),
   }),
@@ -733,7 +733,7 @@ export const OPERATIONS = {
     })),
   }),
   /** Exports the next page of timers of an object that has too many for its record. */
-  timers: operation<ObjectName & After & Pick<ExportPage, "withStamps">, TimerPage>({
+  timers: operation<ObjectName & After & Pick<ExportPageRequest, "withStamps">, TimerPage>({
     role: "admin",
     parse: fields((given) => ({
       ...objectNameOf(given),
@@ -741,7 +741,7 @@ export const OPERATIONS = {
       withStamps: given["withStamps"] === true,
     })),
   }),
-  import: operation<ImportPage, PageResult>({ role: "admin", parse: fields(importPageOf) }),
+  import: operation<ImportPage, ImportPageResult>({ role: "admin", parse: fields(importPageOf) }),
   /**
    * Returns the shard's state at the start of an import, or undefined below feature level 8. Hosts before version 0.8
    * lack this operation, and also `noteImport`, `heldObjects` and `releaseObjects`.
@@ -987,11 +987,11 @@ function progressOf(given: unknown): string {
   throw invalid("the progress of an import must be a string of at most 64 ASCII characters");
 }
 
-function repairOf(given: Plain): TaskRepair {
+function repairOf(given: Plain): TaskRepairRequest {
   const { action, type, key, name } = given;
   const isAction = ["retry", "drop", "dropAll", "dropGivenUp", "remove"].some((known) => known === action);
   const isNamed = [type, key, name].every((part) => part === undefined || typeof part === "string");
-  if (isAction && isNamed && (action === "retry" || type !== undefined)) return given as Plain & TaskRepair;
+  if (isAction && isNamed && (action === "retry" || type !== undefined)) return given as Plain & TaskRepairRequest;
   throw invalid("drop and remove need a type of objects, and type, key and name must be strings");
 }
 
@@ -1045,9 +1045,9 @@ function parseFind(args: Uint8Array): FindRequest {
   return { ...(given as Plain & FindRequest), reverse: given["reverse"] === true, limit };
 }
 
-function parseFollow(args: Uint8Array): PageRequest {
+function parseFollow(args: Uint8Array): FollowPageRequest {
   const given = readerFields(args, ["type", "key", "collection"]);
   checkKey(given["key"]);
-  if (given["last"] !== undefined) checkWholeNumber(given["last"], "last of follow", LAST_ROWS_MAX);
+  if (given["last"] !== undefined) checkWholeNumber(given["last"], "last of follow", FOLLOW_LAST_ROWS_MAX);
   return { ...(given as Plain & FollowedCollection), after: checkWholeNumber(given["after"] ?? 0, "after of follow") };
 }

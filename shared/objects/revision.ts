@@ -13,7 +13,7 @@ export function revisionText(index: number, checksum: number): string {
 }
 
 /** True for a record with `ifRevision`. */
-export function isConditional(record: unknown): boolean {
+export function hasIfRevision(record: unknown): boolean {
   return isPlain(record) && record["ifRevision"] !== undefined;
 }
 

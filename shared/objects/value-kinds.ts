@@ -68,7 +68,7 @@ export function datesIn(value: unknown, found: Date[] = []): Date[] {
 }
 
 /** True if the key names an element of an array. */
-export function isIndex(key: string): boolean {
+export function isArrayIndexKey(key: string): boolean {
   const index = Number(key) >>> 0;
   return index <= INDEX_MAX && String(index) === key;
 }

@@ -152,7 +152,7 @@ export function holdsDate(bytes: Uint8Array): boolean {
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT with the path if a shard at this feature level cannot store the encoded value. */
-export function checkLevel(bytes: Uint8Array, what: string, level: number): void {
+export function checkStorableAtLevel(bytes: Uint8Array, what: string, level: number): void {
   if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT, level);
 }
 
@@ -176,22 +176,22 @@ export function decodeValue(bytes: Uint8Array): unknown {
  * Throws DL_ERR_INVALID_ARGUMENT unless the value can be the root of a state: a plain object or an array. Its nested
  * parts are checked later, when it is encoded.
  */
-export function checkTree(state: unknown, what: string): StateContainer {
+export function checkStateRoot(state: unknown, what: string): StateContainer {
   if (isPlain(state) || Array.isArray(state)) return state;
   throw invalid(`${what} must be a plain object or an array`);
 }
 
 /** Reads a state. Throws MalformedError. */
-export function readTree(reader: ValueReader): StateContainer {
+export function readStateRoot(reader: ValueReader): StateContainer {
   const value = reader.value();
   if (isPlain(value) || Array.isArray(value)) return value;
   throw new MalformedError("a state is not a plain object or an array");
 }
 
 /**
- * Like `readTree`, but skips the state instead of building it. Returns a lower bound for its heap size when decoded.
+ * Like `readStateRoot`, but skips the state instead of building it. Returns a lower bound for its heap size when decoded.
  */
-export function skipTree(reader: ValueReader): number {
+export function skipStateRoot(reader: ValueReader): number {
   const start = reader.offset;
   const tag = reader.u8();
   if (tag !== Tag.Object && tag !== Tag.Dictionary && tag !== Tag.Array)

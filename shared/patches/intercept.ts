@@ -16,7 +16,7 @@ import { warnNoEffect } from "./no-effect.js";
 const PATHS = Symbol.for("drumline.attachedPaths");
 
 /** The handlers for intercepted requests: WebSocket upgrades, and requests for the script `client.js`. */
-export interface Handlers {
+export interface InterceptHandlers {
   onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
   onClientRequest(request: IncomingMessage, response: ServerResponse): void;
 }
@@ -28,7 +28,7 @@ type Claim = (request: IncomingMessage) => boolean;
  * Intercepts the WebSockets of the path, and GET and HEAD of `client.js` below it. Returns a function that undoes this.
  * Throws DL_ERR_INVALID_ARGUMENT if the path is already attached.
  */
-export function intercept(server: Server, path: string, { onUpgrade, onClientRequest }: Handlers): () => void {
+export function intercept(server: Server, path: string, { onUpgrade, onClientRequest }: InterceptHandlers): () => void {
   if (!(PATHS in server)) Object.defineProperty(server, PATHS, { value: new Set() });
   const paths: Set<string> = Reflect.get(server, PATHS);
   if (paths.has(path)) throw invalid(`the path ${path} of this server is already attached`);

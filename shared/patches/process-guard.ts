@@ -39,7 +39,7 @@ const WRAPPER = Symbol.for("drumline.wrapper");
 const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
 
 /** Returns the process-wide AsyncLocalStorage of effects, and creates it on first use. */
-export function storageOfProcess<Scope>(): EffectContextStorage<Scope> {
+export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
   const key = Symbol.for(EFFECT_STORAGE);
   if (!(key in process)) Object.defineProperty(process, key, { value: new AsyncLocalStorage() });
   return Reflect.get(process, key);

@@ -10,7 +10,7 @@ export const BLOCK_VERSION = 1;
 export const BLOCK_VERSION_COMPRESSED = 2;
 export const VERSION_OFFSET = 8;
 /** Offset of the header field in which a compressed block stores its uncompressed length. */
-export const PLAIN_LENGTH_OFFSET = 52;
+export const UNCOMPRESSED_LENGTH_OFFSET = 52;
 /** Maximum size of a block, for builders and decoders. */
 export const BLOCK_BYTES_MAX = 8 * 1024 * 1024;
 export const ENTRY_HEADER_BYTES = 6;
@@ -28,14 +28,14 @@ export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
 /** What `checkHeader` has learned about a valid block. */
-export interface BlockFacts {
+export interface BlockSummary {
   readonly count: number;
   readonly hasConfigChange: boolean;
   readonly isMetadata: boolean;
 }
 
 /** Checks header and entries. The entries of a compressed block are checked by expandBlock. Throws MalformedError. */
-export function checkHeader(bytes: Uint8Array): BlockFacts {
+export function checkHeader(bytes: Uint8Array): BlockSummary {
   if (bytes.length < BLOCK_HEADER_BYTES) throw new MalformedError(`truncated block of ${bytes.length} bytes`);
   if (bytes.length > BLOCK_BYTES_MAX)
     throw new MalformedError(`block of ${bytes.length} bytes, at most ${BLOCK_BYTES_MAX}`);
@@ -69,8 +69,8 @@ export function checkHeader(bytes: Uint8Array): BlockFacts {
   return { count, hasConfigChange, isMetadata };
 }
 
-function checkCompressed(view: DataView, count: number, flags: number): BlockFacts {
-  const plainBytes = view.getUint32(PLAIN_LENGTH_OFFSET, true);
+function checkCompressed(view: DataView, count: number, flags: number): BlockSummary {
+  const plainBytes = view.getUint32(UNCOMPRESSED_LENGTH_OFFSET, true);
   if (plainBytes > BLOCK_BYTES_MAX || plainBytes < BLOCK_HEADER_BYTES + count * ENTRY_HEADER_BYTES) {
     throw new MalformedError(
       `compressed block of ${count} entries has an invalid decompressed size of ${plainBytes} bytes`,

@@ -14,7 +14,7 @@ import {
   BLOCK_VERSION,
   BLOCK_VERSION_COMPRESSED,
   checkHeader,
-  PLAIN_LENGTH_OFFSET,
+  UNCOMPRESSED_LENGTH_OFFSET,
   VERSION_OFFSET,
 } from "./block-check.js";
 
@@ -36,7 +36,7 @@ export function compressBody(body: BlockBody, compress: Compress, savedBytesMin 
   const view = new DataView(bytes.buffer);
   view.setUint32(4, bytes.length, true);
   view.setUint8(VERSION_OFFSET, BLOCK_VERSION_COMPRESSED);
-  view.setUint32(PLAIN_LENGTH_OFFSET, body.bytes.length, true);
+  view.setUint32(UNCOMPRESSED_LENGTH_OFFSET, body.bytes.length, true);
   return { ...body, bytes };
 }
 
@@ -59,7 +59,7 @@ export function expandBlock(block: EntryBlock, uncompress: Uncompress): EntryBlo
 export function expandBytes(compressed: Uint8Array, uncompress: Uncompress): Uint8Array {
   const { count } = checkHeader(compressed);
   const head = new DataView(compressed.buffer, compressed.byteOffset, compressed.byteLength);
-  const length = head.getUint32(PLAIN_LENGTH_OFFSET, true);
+  const length = head.getUint32(UNCOMPRESSED_LENGTH_OFFSET, true);
   const entries = uncompress(compressed.subarray(BLOCK_HEADER_BYTES), length - BLOCK_HEADER_BYTES);
   if (entries.length !== length - BLOCK_HEADER_BYTES) {
     throw new MalformedError(`block of ${entries.length} bytes of entries, announced were ${length}`);
@@ -71,7 +71,7 @@ export function expandBytes(compressed: Uint8Array, uncompress: Uncompress): Uin
   view.setUint32(0, 0, true);
   view.setUint32(4, length, true);
   view.setUint8(VERSION_OFFSET, BLOCK_VERSION);
-  view.setUint32(PLAIN_LENGTH_OFFSET, 0, true);
+  view.setUint32(UNCOMPRESSED_LENGTH_OFFSET, 0, true);
   const plain = checkHeader(bytes);
   if (plain.count !== count || plain.hasConfigChange) throw new MalformedError("compressed block with other entries");
   return bytes;

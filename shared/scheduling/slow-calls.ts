@@ -27,7 +27,7 @@ export function isSlow(runMs: number, totalMs: number): boolean {
 }
 
 /** Logs slow calls, with a rate limit. */
-export class SlowCalls {
+export class SlowCallLogger {
   readonly #logger: Logger;
   readonly #budget = new LogRateLimiter(PERIOD_MS);
 

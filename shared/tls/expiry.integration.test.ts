@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { TestCa } from "../../test/kit/certificates.js";
 import { eventually } from "../../test/kit/wait.js";
 import { createRealEnv } from "../env/real-env.js";
-import { ExpiryWatch } from "./index.js";
+import { CertificateExpiryWatch } from "./index.js";
 
 const endOf = (file: string): number => Date.parse(new X509Certificate(readFileSync(file)).validTo);
 
@@ -25,7 +25,7 @@ test("only the CA that has signed the certificate counts, and a renewal reaches 
     },
   });
   const timers = { ...real.timers, every: (_ms: number, look: () => void) => real.timers.every(10, look) };
-  const watch = new ExpiryWatch(files, { ...real, timers, metrics: { ...real.metrics, gauge } });
+  const watch = new CertificateExpiryWatch(files, { ...real, timers, metrics: { ...real.metrics, gauge } });
   t.after(watch.close);
   assert.deepEqual(Object.fromEntries(values), { own: endOf(files.certFile), ca: endOf(ca.caFile) });
   ca.issue("h", { days: 50 });

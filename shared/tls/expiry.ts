@@ -9,7 +9,7 @@ const METRIC = "drumline_certificate_expiry_timestamp_seconds";
 const HELP = 'When the certificate of this process (certificate="own") or its CA (certificate="ca") expires';
 
 /** Tracks when the certificate of this process and its CA expire, also across renewals. */
-export class ExpiryWatch {
+export class CertificateExpiryWatch {
   readonly #certificates: Certificates;
   readonly close: () => void;
 

@@ -1,7 +1,7 @@
 /** Exports of this folder: certificates and tokens of a process, and the identities of callers. */
 export { type Certificates, openCertificates } from "./certificates.js";
 export { hasExpired } from "./connection-expiry.js";
-export { ExpiryWatch } from "./expiry.js";
+export { CertificateExpiryWatch } from "./expiry.js";
 export { type Caller, callerOf, isHostCertificate, isRole, ROLES, type Role, roleIncludes } from "./identity.js";
 export {
   type CertificateFiles,
@@ -12,6 +12,6 @@ export {
   type MutualTls,
   type TlsMaterial,
 } from "./material.js";
-export { MessageKeys, type Signature } from "./message-keys.js";
+export { MessageSigner, type Signature } from "./message-keys.js";
 export { TlsPeers } from "./peers.js";
 export { callerForToken, openTokens, type Tokens } from "./tokens.js";

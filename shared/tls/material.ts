@@ -57,7 +57,7 @@ export interface TlsMaterial {
 export type CertificateUse = "host" | "client";
 
 /** What `loadTlsMaterial` needs to validate the contents of the certificate files. */
-export interface CheckOptions {
+export interface TlsMaterialOptions {
   readonly files: ClientCertificateFiles;
   readonly use: CertificateUse;
   readonly wallClockMs: number;
@@ -68,7 +68,7 @@ const TLS_MIN = "TLSv1.2" as const;
 const CHAIN_MAX = 10;
 
 /** Validates the contents of the certificate files, and prepares them for TLS. Throws DL_ERR_INVALID_CONFIG. */
-export function loadTlsMaterial(contents: Pem, options: CheckOptions): TlsMaterial {
+export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): TlsMaterial {
   const [ca, cert, key] = [contents.caFile?.bytes, contents.certFile?.bytes, contents.keyFile?.bytes];
   const { caFile, certFile = "" } = options.files;
   if (ca === undefined) return throwInvalidFile("caFile", caFile, "is not there", "PEM certificates");
@@ -198,7 +198,7 @@ function isIssuedBy(one: X509Certificate, by: X509Certificate): boolean {
 function checkOwn(
   { chain, key }: { readonly chain: readonly X509Certificate[]; readonly key: Buffer },
   authorities: readonly X509Certificate[],
-  { files, use, wallClockMs }: CheckOptions,
+  { files, use, wallClockMs }: TlsMaterialOptions,
 ): X509Certificate {
   const { caFile, certFile = "", keyFile = "" } = files;
   const [own, ...between] = chain;

@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { TestCa } from "../../test/kit/certificates.js";
 import { type Logger, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
-import { type CertificateFiles, MessageKeys, openCertificates, type Signature } from "./index.js";
+import { type CertificateFiles, MessageSigner, openCertificates, type Signature } from "./index.js";
 
 const DAY_MS = 86_400_000;
 const ca = new TestCa();
@@ -22,10 +22,10 @@ function openssl(...args: readonly string[]): void {
 function keysOf(files: CertificateFiles, logger: Logger = silentLogger, wallClockMs = () => Date.now()) {
   const env = { ...createRealEnv({ logger }), wallClockMs };
   const certificates = openCertificates(files, "host", env);
-  return { certificates, keys: new MessageKeys(certificates, env) };
+  return { certificates, keys: new MessageSigner(certificates, env) };
 }
 
-/** Signs without the validation that MessageKeys does for its own files. */
+/** Signs without the validation that MessageSigner does for its own files. */
 function signedWith({ certFile, keyFile }: CertificateFiles): Signature {
   const pem = readFileSync(certFile, "utf8").match(/-----BEGIN[^-]+-----[^-]+-----END[^-]+-----/g) ?? [];
   const key = createPrivateKey(readFileSync(keyFile));

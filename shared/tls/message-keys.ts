@@ -36,7 +36,7 @@ const TRUSTED_MAX = 16_384;
 const VERSION_TAG = 0xa0;
 
 /** Signs messages with the private key of this process, and verifies the signatures of hosts and masters. */
-export class MessageKeys {
+export class MessageSigner {
   readonly #certificates: Certificates;
   readonly #env: WatchEnv;
   readonly #trusted = new Map<string, TrustedCertificate>();

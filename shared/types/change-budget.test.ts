@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ChangeBudget } from "./change-budget.js";
+import { UncommittedChangeBudget } from "./change-budget.js";
 
 const MIB = 2 ** 20;
 
 test("the uncommitted changes of a host's stores take the same total memory, however many stores there are", () => {
   for (const length of [16, 96, 256]) {
-    const budget = new ChangeBudget();
+    const budget = new UncommittedChangeBudget();
     const accounts = Array.from({ length }, () => budget.open());
     const sumOf = (weigh: (account: (typeof accounts)[number], bytes: number) => number): number =>
       accounts.reduce((sum, account) => {
@@ -20,7 +20,7 @@ test("the uncommitted changes of a host's stores take the same total memory, how
 });
 
 test("a store borrows the heap that the others do not use, and one that closes gives its share back", () => {
-  const budget = new ChangeBudget();
+  const budget = new UncommittedChangeBudget();
   const [busy, others] = [budget.open(), Array.from({ length: 63 }, () => budget.open())];
   assert.equal(busy.weigh(MIB, 0), 0.5);
   for (const other of others) other.weigh(MIB / 4, 0);

@@ -42,14 +42,14 @@ export function withSignature(message: Uint8Array, signature: ControlSignature):
 }
 
 /** A received message, separated from its signature. */
-export interface SplitMessage {
+export interface MessageAndSignature {
   readonly message: Uint8Array;
   /** Undefined for an unsigned message. */
   readonly signature: ControlSignature | undefined;
 }
 
 /** Separates the message from its signature. Throws MalformedError if the signature cannot be decoded. */
-export function splitSignature(bytes: Uint8Array): SplitMessage {
+export function splitSignature(bytes: Uint8Array): MessageAndSignature {
   const start = startOfPart(bytes);
   if (start === undefined) return { message: bytes, signature: undefined };
   const { signature } = decodeMessage(v1.SignedPart, bytes.subarray(start));

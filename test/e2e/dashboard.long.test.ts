@@ -7,7 +7,7 @@ import { after, before, describe, it } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { startHttpServer } from "../../deploy/server/http-server.js";
 import { answerDashboardQuery } from "../../master/api/dashboard/dashboard-queries.js";
-import { createDashboard, type MasterPage } from "../../master/dashboard/index.js";
+import { createDashboard, type MasterDashboardAddress } from "../../master/dashboard/index.js";
 import type { ReportStore } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -185,7 +185,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
 
   it("continues with another master when its own is unreachable", async () => {
     const others: HttpServer[] = [];
-    const masters = (): MasterPage[] =>
+    const masters = (): MasterDashboardAddress[] =>
       others.map(({ address }, i) => ({ raftAddress: `m:${i + 1}`, origin: `http://${address}` }));
     const ask = (question: string): Promise<string> =>
       answerDashboardQuery({ ...small, slicer: new TimeSlicer(env, 500), about: ABOUT }, question);

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
-import type { MasterPage } from "../../master/dashboard/index.js";
+import type { MasterDashboardAddress } from "../../master/dashboard/index.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 
 const PROCESSES = 1 + 3 + 5;
@@ -119,7 +119,7 @@ test("the demo names the dashboard of a following master; an open page survives 
     const response = await fetch(`http://${address}/api/overview`);
     return response.ok ? ((await response.json()) as { readonly head: Head }) : undefined;
   });
-  const pages = (await (await fetch(`http://${address}/api/masters`)).json()) as readonly MasterPage[];
+  const pages = (await (await fetch(`http://${address}/api/masters`)).json()) as readonly MasterDashboardAddress[];
   const leader = head.masters.find((master) => master.isLeader);
   assert.notEqual(pages.find((page) => page.raftAddress === leader?.raftAddress)?.origin, `http://${address}`);
   for (const { origin } of pages) assert.equal((await fetch(`${origin}/livez`)).status, 200, origin);

@@ -4,7 +4,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
-import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { awaitStrength, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
@@ -33,7 +33,7 @@ function closedBalanceWindow(): string[] {
 export class LoadedCluster implements Checked {
   readonly cluster: LocalCluster;
   readonly load = new Load();
-  readonly views = new HostViews();
+  readonly views = new HostInfoFetcher();
   readonly limit: Deadline;
   readonly voters = VOTERS;
   shardIds: readonly number[] = [];

@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { HostViews, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, KvStatus, kvBytes } from "../../nodehost/apps/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -39,7 +39,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const { hostAddresses } = deployment;
   const [inMemory, onDisk] = [useCommand(deployment, old.main, "kv"), useCommand(deployment, today, "kv-disk")];
   const shardIds = await Promise.all([inMemory, onDisk]);
-  const views = new HostViews();
+  const views = new HostInfoFetcher();
   t.after(() => views.close());
   await awaitStrength(shardIds, { limit, views, voters: 3, addresses: () => hostAddresses });
   await useHosts(HostClient, hostAddresses, shardIds);

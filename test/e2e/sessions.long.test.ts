@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { awaitStrength, limitOf } from "../kit/end-to-end.js";
@@ -20,7 +20,7 @@ test("clients with sessions append exactly once through the death of the leader 
   const limit = limitOf(t);
   const hosts = await ThreeHosts.start(t);
   await hosts.startReplicas([SHARD], 100);
-  const views = new HostViews();
+  const views = new HostInfoFetcher();
   t.after(() => views.close());
   await awaitStrength([SHARD], { views, limit, voters: 3, addresses: () => hosts.addresses() });
 

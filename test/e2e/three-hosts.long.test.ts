@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
-import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
 
@@ -17,7 +17,7 @@ test("a killed host returns, catches up by snapshot, and no acknowledged write i
   const limit = limitOf(t);
   const hosts = await ThreeHosts.start(t);
   await hosts.startReplicas(SHARDS, SNAPSHOT_ENTRIES);
-  const views = new HostViews();
+  const views = new HostInfoFetcher();
   const load = new Load();
   t.after(() => {
     load.close();

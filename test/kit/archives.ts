@@ -1,7 +1,7 @@
 /** Reads archives and exports into a form that tests can compare. */
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
-import { foldArchive, type Selection } from "../../deploy/cli/object/archive/export.js";
+import { prepareArchiveExport, type Selection } from "../../deploy/cli/object/archive/export.js";
 import type { Mark } from "../../deploy/cli/object/archive/format.js";
 import { ArchiveReader } from "../../deploy/cli/object/archive/reader.js";
 import { LineSorter } from "../../deploy/cli/object/archive/sorter.js";
@@ -20,7 +20,7 @@ export function exportOf(directory: string, selection: Selection, memoryChars?: 
   const sorter = new LineSorter(tmpdir(), memoryChars);
   const [notes, absent]: [string[], string[]] = [[], []];
   try {
-    const { fold, mark } = foldArchive(readerOf(directory), selection, sorter, (text) => notes.push(text));
+    const { fold, mark } = prepareArchiveExport(readerOf(directory), selection, sorter, (text) => notes.push(text));
     const lines = fold.lines(selection.changedAfter !== undefined, {
       onExported() {},
       onAbsent: ({ key }) => absent.push(key),

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import type { Load } from "../../deploy/cli/demo/demo-load.js";
 import {
   checkWrites,
-  type HostViews,
+  type HostInfoFetcher,
   replicasEqual,
   votersIfFullyReplicated,
 } from "../../deploy/cli/demo/demo-verify.js";
@@ -37,7 +37,7 @@ export function limitOf(t: TestContext): Deadline {
 
 export interface Checked {
   readonly load: Load;
-  readonly views: HostViews;
+  readonly views: HostInfoFetcher;
   readonly limit: Deadline;
   readonly voters: number;
   /** gRPC addresses of the running hosts. */

@@ -205,7 +205,7 @@ export async function cancelOperation(
 }
 
 /** Pauses or resumes the masters' scheduler. */
-export async function setScheduler(
+export async function setSchedulerPaused(
   output: Output,
   admin: MasterClient,
   paused: boolean,

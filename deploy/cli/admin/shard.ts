@@ -4,7 +4,7 @@ import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient }
 import { OpError } from "../../../shared/errors.js";
 import { bytesText, transferProgressText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
-import { type HostNames, hostNames } from "../common/host-names.js";
+import { type HostIdReplacer, hostNames } from "../common/host-names.js";
 import { type Cell, type Output, stateCell } from "../common/output.js";
 import { routeOf } from "../common/route.js";
 import { count, given, type MemberFlags, membersOfFlags } from "../common/words.js";
@@ -103,7 +103,7 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
 
 const LOAD_HEADERS = ["SHARD", "NAME", "APP", "STATE", "LEADER", "WRITES/S", "READS/S", "BYTES/S", "SIZE"];
 
-function loadRow(s: ManagedShard, named: HostNames): Cell[] {
+function loadRow(s: ManagedShard, named: HostIdReplacer): Cell[] {
   const leader = s.replicas.find((r) => r.isLeader)?.hostId ?? "-";
   const rates = [s.writesPerSecond, s.readsPerSecond, bytesText(s.bytesPerSecond)];
   return [s.shardId, s.name === "" ? "-" : s.name, s.app, stateCell(s.state), named(leader), ...rates, sizeText(s)];

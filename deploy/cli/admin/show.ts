@@ -8,7 +8,7 @@ import { ageText } from "../../../shared/text/duration.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
-import { hostNames, namesOf } from "../common/host-names.js";
+import { createShortHostIdReplacer, hostNames } from "../common/host-names.js";
 import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
 import { type Output, stateCell, UNTIL_DONE } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
@@ -114,7 +114,7 @@ export async function showHosts({ output, admin }: Call, flags: HostListFlags = 
     output.object({ hosts, revision, ...(flags.machines === true ? { machines } : {}) });
     return;
   }
-  const named = namesOf(hosts);
+  const named = createShortHostIdReplacer(hosts);
   const explained = hosts.map((h) => {
     return { ...h, why: named([wantedText(h), h.reason].filter((text) => text !== "").join("; ")) };
   });

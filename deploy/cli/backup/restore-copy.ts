@@ -34,7 +34,7 @@ const IMPORT_MS = 3_600_000;
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
 /** The flags for restoring a keyspace or shard from a backup as a new one. */
-export interface CopyFlags extends AdminRequestFlags, MemberFlags {
+export interface RestoreCopyFlags extends AdminRequestFlags, MemberFlags {
   readonly from: string;
   readonly keyspace?: string;
   readonly shard?: string;
@@ -63,13 +63,13 @@ export interface PreparedRestore {
 }
 
 /** Restores a keyspace or shard under a new name. This overwrites nothing, so it needs no --yes. */
-export async function restoreAs(call: Call, name: string, flags: CopyFlags): Promise<number> {
+export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlags): Promise<number> {
   const { output, admin } = call;
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, flags.force === true);
   const masters = await backup.masters();
-  const copy = await prepareCopy(backup, originalOf(backup, masters, flags), name, flags);
-  await checkRanges(call, copy);
+  const copy = await prepareRestore(backup, originalOf(backup, masters, flags), name, flags);
+  await checkSlotRangesRestorable(call, copy);
   const plan = [describeRestore(copy), ...cautions(copy, masters)];
   if (flags.dryRun === true) {
     await admin.backups.restoreCopy(copy.order, { dryRun: true, ...audit(flags) });
@@ -92,7 +92,7 @@ export async function restoreAs(call: Call, name: string, flags: CopyFlags): Pro
   return 0;
 }
 
-function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: CopyFlags): RestoreOriginal {
+function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: RestoreCopyFlags): RestoreOriginal {
   if (shard !== undefined) {
     const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
     const children = record && findRetiringSplit(masters, record.shardId)?.children.map(({ shardId }) => shardId);
@@ -130,11 +130,11 @@ export function shardOriginal({
  * Verifies the exports of `original`, and builds the restore request. Clients reach objects only through a keyspace, so
  * a single shard of objects is restored as a keyspace too.
  */
-export async function prepareCopy(
+export async function prepareRestore(
   backup: StoredBackup,
   original: RestoreOriginal,
   name: string,
-  flags: CopyFlags,
+  flags: RestoreCopyFlags,
 ): Promise<PreparedRestore> {
   const { spec, shardIds, what } = original;
   const descriptions = [];
@@ -164,7 +164,7 @@ export async function prepareCopy(
  * Throws DL_ERR_VERSION if the original keyspace has unequal slot ranges, and the feature level is too low to restore
  * them.
  */
-export async function checkRanges({ admin }: Call, { original }: PreparedRestore): Promise<void> {
+export async function checkSlotRangesRestorable({ admin }: Call, { original }: PreparedRestore): Promise<void> {
   if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
   const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.beginSplit)} or later`;
   throw new OpError("DL_ERR_VERSION", `${original.what} has unequal ranges, which a copy keeps only if ${needed}`);
@@ -175,7 +175,7 @@ export async function checkRanges({ admin }: Call, { original }: PreparedRestore
  * even if the app changes. Shards without objects have no storage to change: --storage is an error for a single such
  * shard, and is ignored for them with --everything.
  */
-function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: CopyFlags): string {
+function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: RestoreCopyFlags): string {
   if (holdsObjects) return appNameForStorage(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
   if (storage === undefined || shard === undefined) return app;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);

@@ -21,13 +21,13 @@ import { withKeyspace } from "../common/objects.js";
 import { WaitReporter } from "../common/waiting.js";
 import { membersOfFlags } from "../common/words.js";
 import {
-  type CopyFlags,
-  checkRanges,
+  checkSlotRangesRestorable,
   describeRestore,
   inconsistencyWarnings,
   keyspaceOriginal,
   type PreparedRestore,
-  prepareCopy,
+  prepareRestore,
+  type RestoreCopyFlags,
   shardOriginal,
   uploadAndAwaitRestore,
 } from "./restore-copy.js";
@@ -40,7 +40,7 @@ const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER",
 /** Errors that go away once hosts have started and reported. */
 const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
 
-export async function restoreEverything(call: Call, flags: CopyFlags): Promise<number> {
+export async function restoreEverything(call: Call, flags: RestoreCopyFlags): Promise<number> {
   const { admin, output } = call;
   const backup = await StoredBackup.open(call, flags.from);
   backup.demandComplete(call, flags.force === true);
@@ -76,7 +76,7 @@ interface Restoring {
   readonly call: Call;
   readonly backup: StoredBackup;
   readonly masters: MasterView;
-  readonly flags: CopyFlags;
+  readonly flags: RestoreCopyFlags;
   readonly waiting: WaitReporter;
 }
 
@@ -204,7 +204,9 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
     const look = () =>
-      checkRanges(call, copy).then(() => admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) }));
+      checkSlotRangesRestorable(call, copy).then(() =>
+        admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) }),
+      );
     await until(waiting, retryOn, `hosts for ${copy.order.name}, or another --voters`, look);
   }
   const plan = copies.flatMap((copy) => [
@@ -241,12 +243,12 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
   const copies: PreparedRestore[] = [];
   for (const { name, ranges } of masters.keyspaces.values()) {
     if (isRestoring(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
-    copies.push(await prepareCopy(backup, keyspaceOriginal(backup, masters, name), name, flags));
+    copies.push(await prepareRestore(backup, keyspaceOriginal(backup, masters, name), name, flags));
   }
   for (const shard of masters.shards.values()) {
     if (shard.tombstone || isRestoring(shard) || inKeyspaces.has(shard.shardId)) continue;
     if (findRetiringSplit(masters, shard.shardId) !== undefined) continue;
-    copies.push(await prepareCopy(backup, shardOriginal(shard), shard.spec.name || `shard-${shard.shardId}`, flags));
+    copies.push(await prepareRestore(backup, shardOriginal(shard), shard.spec.name || `shard-${shard.shardId}`, flags));
   }
   return copies;
 }

@@ -7,12 +7,12 @@ import { waitUntilFullyReplicated } from "../admin/recover.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
-import { type CopyFlags, restoreAs } from "./restore-copy.js";
+import { type RestoreCopyFlags, restoreAs } from "./restore-copy.js";
 import { restoreEverything } from "./restore-everything.js";
 import { restoreLost } from "./restore-lost.js";
 import { StoredBackup } from "./stored.js";
 
-export interface RestoreFlags extends CopyFlags {
+export interface RestoreFlags extends RestoreCopyFlags {
   readonly as?: string;
   readonly everything?: boolean;
 }

@@ -9,7 +9,7 @@ import {
   type BackupSummary,
   exportName,
   listStoredBackups,
-  MANIFEST,
+  MANIFEST_FILE_NAME,
   parseManifest,
 } from "../../../master/backup/index.js";
 import { type MasterView, SnapshotDecoder } from "../../../master/db/index.js";
@@ -90,7 +90,7 @@ export class StoredBackup {
   }
 
   static async #at(directory: string, read: ReadFile): Promise<StoredBackup> {
-    const text = await textOf(read, path.join(directory, MANIFEST)).catch((error: unknown) => {
+    const text = await textOf(read, path.join(directory, MANIFEST_FILE_NAME)).catch((error: unknown) => {
       if (isOpError(error) && error.code === "DL_ERR_BACKUP_DAMAGED") return "";
       throw error;
     });
@@ -101,7 +101,7 @@ export class StoredBackup {
   get incompleteness(): string | undefined {
     const { manifest, directory } = this;
     if (manifest === undefined) {
-      return `${path.join(directory, MANIFEST)} is missing or unreadable: the backup was interrupted, or is in progress`;
+      return `${path.join(directory, MANIFEST_FILE_NAME)} is missing or unreadable: the backup was interrupted, or is in progress`;
     }
     if (!manifest.failed) return undefined;
     const { shardId = "?", error = "" } = manifest.entries.find((entry) => entry.error !== "") ?? {};

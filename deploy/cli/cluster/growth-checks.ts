@@ -13,7 +13,7 @@ import { errorText, isOpError, systemCode } from "../../../shared/errors.js";
 import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { openCertificates } from "../../../shared/tls/index.js";
 import { securityOf } from "../../server/settings.js";
-import { hiddenLoopback, loopbackText, type Resolve } from "../process/own-name.js";
+import { loopbackWarning, type Resolve, resolveToLoopback } from "../process/own-name.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
 import { machineOf, NATS_OFFSETS } from "./machines.js";
 import { checkNatsServer } from "./nats-server.js";
@@ -55,9 +55,9 @@ async function nameDoubts({ masters, host: values }: MachineSettings, resolve: R
     const twin = names[addresses.indexOf(address)];
     return twin === name ? [] : [`${twin} and ${name} are both ${address}, so they are one machine`];
   });
-  const loopback = values.tlsCert === undefined ? await hiddenLoopback(values, resolve) : undefined;
+  const loopback = values.tlsCert === undefined ? await resolveToLoopback(values, resolve) : undefined;
   const isSpread = addresses.some((address) => address !== undefined && !isLoopback(address));
-  return loopback !== undefined && isSpread ? [...doubts, loopbackText(values.host, loopback)] : doubts;
+  return loopback !== undefined && isSpread ? [...doubts, loopbackWarning(values.host, loopback)] : doubts;
 }
 
 async function portDoubts({ master, host: values, withNats }: MachineSettings, resolve: Resolve): Promise<string[]> {

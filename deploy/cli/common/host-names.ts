@@ -10,7 +10,7 @@ import type { Output } from "./output.js";
 const HOST_ID = /\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g;
 
 /** A function that replaces the host ids in a string by host names. */
-export type HostNames = (text: string) => string;
+export type HostIdReplacer = (text: string) => string;
 
 interface NamedHost {
   readonly hostId?: string | null;
@@ -18,7 +18,7 @@ interface NamedHost {
 }
 
 /** Returns a replacer that shows each host by its name, or by the first 8 characters of its id if it has no name. */
-export function namesOf(hosts: readonly NamedHost[]): HostNames {
+export function createShortHostIdReplacer(hosts: readonly NamedHost[]): HostIdReplacer {
   const names = new Map(hosts.map(({ hostId, labels }) => [hostId, labels?.["name"] ?? ""]));
   return (text) => text.replace(HOST_ID, (id: string, begin: string) => names.get(id) || begin);
 }
@@ -27,7 +27,7 @@ export function namesOf(hosts: readonly NamedHost[]): HostNames {
  * Returns a replacer for use in sentences, which replaces only the ids of hosts that have a unique name. Other ids stay
  * complete, for example that of a host which shares its name with the host that it has replaced.
  */
-export function createHostIdReplacer(hosts: readonly NamedHost[]): HostNames {
+export function createHostIdReplacer(hosts: readonly NamedHost[]): HostIdReplacer {
   const counts = new Map<string | undefined, number>();
   for (const { labels } of hosts) counts.set(labels?.["name"], (counts.get(labels?.["name"]) ?? 0) + 1);
   const unique = hosts.filter(({ labels }) => counts.get(labels?.["name"]) === 1);
@@ -48,7 +48,7 @@ export function enableHostNames(output: Output, admin: MasterClient): void {
   };
 }
 
-/** Fetches the hosts from the masters, and returns the replacer of `namesOf` for them. */
-export async function hostNames(admin: MasterClient): Promise<HostNames> {
-  return namesOf(await admin.hosts());
+/** Fetches the hosts from the masters, and returns the replacer of `createShortHostIdReplacer` for them. */
+export async function hostNames(admin: MasterClient): Promise<HostIdReplacer> {
+  return createShortHostIdReplacer(await admin.hosts());
 }

@@ -10,7 +10,7 @@ const INTERVAL_MS = 5_000;
 export type ShowProgress = (text: () => string) => void;
 
 /** Returns a function that prints a progress line to stderr, at most once per `INTERVAL_MS`. */
-export function progressOn(output: Pick<Output, "json" | "note">): ShowProgress {
+export function createProgressPrinter(output: Pick<Output, "json" | "note">): ShowProgress {
   let shownMs = performance.now();
   return (text) => {
     // Print nothing with --json, because programs then read errors from stderr.

@@ -9,7 +9,7 @@ import { membersFlag } from "../admin/data.js";
 import { readValueArgument, runKv, valueFields } from "../admin/kv.js";
 import { listShards } from "../admin/shard.js";
 import { showOperations } from "../admin/show.js";
-import { createHostIdReplacer, namesOf } from "./host-names.js";
+import { createHostIdReplacer, createShortHostIdReplacer } from "./host-names.js";
 import { Output } from "./output.js";
 import { durationOf, hostIdsOf, parseIdArgument } from "./words.js";
 
@@ -94,7 +94,7 @@ class Silent extends Output {
 }
 
 test("tables show hosts by name, or by the beginning of their id", () => {
-  const named = namesOf([{ hostId: A, labels: { name: "web-1" } }, { hostId: B }]);
+  const named = createShortHostIdReplacer([{ hostId: A, labels: { name: "web-1" } }, { hostId: B }]);
   assert.equal(named(`moves from ${A} to ${B}: x`), "moves from web-1 to e5cebd99: x");
   assert.equal(named("shard 5, 12345678-1234"), "shard 5, 12345678-1234");
 });

@@ -27,7 +27,7 @@ export function leaderFirst(rows: ReadonlyMap<string, LeaderRow>): string[] {
 }
 
 /** Tracks the leader of each shard, as the hosts report it. */
-export class LeaderView {
+export class ShardLeaderTracker {
   readonly #rows = new Map<number, Map<string, LeaderRow>>();
   readonly #streams = new Map<string, AbortController>();
 

@@ -4,7 +4,7 @@ import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index
 import { HostClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
-import { LeaderView } from "./demo-leaders.js";
+import { ShardLeaderTracker } from "./demo-leaders.js";
 import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
 
 /**
@@ -37,7 +37,7 @@ export interface LoadTotals {
 
 /** The demo's write load: one `ShardWriter` for each shard, and the connections that the writers use. */
 export class Load implements WriterPort {
-  readonly #leaders = new LeaderView();
+  readonly #leaders = new ShardLeaderTracker();
   readonly #clients = new Map<string, HostClient>();
   readonly #writers: ShardWriter[] = [];
   #timer: NodeJS.Timeout | undefined;

@@ -12,7 +12,7 @@ import { ClusterFailure, type Deadline } from "../local/wait.js";
 import { Load } from "./demo-load.js";
 import type { DemoReport } from "./demo-report.js";
 import { StatusFeed } from "./demo-status.js";
-import { checkWrites, HostViews, replicasEqual, votersIfFullyReplicated } from "./demo-verify.js";
+import { checkWrites, HostInfoFetcher, replicasEqual, votersIfFullyReplicated } from "./demo-verify.js";
 import type { DemoView } from "./demo-view.js";
 
 export interface StoryOptions {
@@ -62,7 +62,7 @@ export class DemoStory {
   readonly #view: DemoView;
   readonly #limit: Deadline;
   readonly #load = new Load();
-  readonly #views = new HostViews();
+  readonly #views = new HostInfoFetcher();
   readonly #feed: StatusFeed;
   #shardIds: readonly number[] = [];
   /** Start times of the phases, to determine the phase of the largest gap. */

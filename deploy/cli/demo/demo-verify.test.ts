@@ -7,7 +7,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import { Deadline } from "../local/wait.js";
-import { checkWrites, type HostViews, votersIfFullyReplicated } from "./demo-verify.js";
+import { checkWrites, type HostInfoFetcher, votersIfFullyReplicated } from "./demo-verify.js";
 import { keyOf, ShardLedger } from "./demo-writer.js";
 
 interface World {
@@ -85,7 +85,10 @@ test("the check of writes follows a replica that is moved while it reads", async
     },
   });
   const limit = new Deadline(5_000, new AbortController().signal);
-  const check = await checkWrites([ledger], { client } as unknown as HostViews, { limit, addressesOf: () => places });
+  const check = await checkWrites([ledger], { client } as unknown as HostInfoFetcher, {
+    limit,
+    addressesOf: () => places,
+  });
   assert.deepEqual([check.lost, check.unwitnessed], [1, 0]);
   assert.match(check.findings.join("\n"), /value 2 .* through api1\n.*value 2 .* through api3$/);
 });

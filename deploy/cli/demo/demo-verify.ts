@@ -17,7 +17,7 @@ const READS_AT_ONCE = 16;
 const READ_LIMIT_MS = 60_000;
 
 /** Fetches the state of hosts directly from their APIs, and caches a client for each host. */
-export class HostViews {
+export class HostInfoFetcher {
   readonly #clients = new Map<string, HostClient>();
 
   /** Rejects if one of the hosts does not answer. */
@@ -83,7 +83,7 @@ export function votersIfFullyReplicated(
 /** Checks every write of every shard, through every host with a replica. */
 export async function checkWrites(
   ledgers: readonly ShardLedger[],
-  views: HostViews,
+  views: HostInfoFetcher,
   where: ReplicaLocator,
 ): Promise<WriteCheck> {
   const checks: WriteCheck[] = [];
@@ -132,8 +132,8 @@ async function readKey(host: HostClient, shardId: number, key: string): Promise<
  */
 export async function replicasEqual(
   shardIds: readonly number[],
-  views: HostViews,
-  options: EqualOptions,
+  views: HostInfoFetcher,
+  options: ReplicaComparisonOptions,
 ): Promise<boolean> {
   let open = [...shardIds];
   const probe = async (): Promise<boolean | undefined> => {
@@ -153,7 +153,7 @@ export async function replicasEqual(
 }
 
 /** Options of `replicasEqual`. */
-export interface EqualOptions {
+export interface ReplicaComparisonOptions {
   readonly voters: number;
   readonly limit: Deadline;
   readonly limitMs: number;

@@ -9,14 +9,14 @@ import { newDeploymentId, SCHEMAS, settingsOf } from "../../../shared/config/ind
 import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
+import { type ClusterLifecycleOptions, exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
 import { confirmMove, moveMaster, openDevData } from "./dev-data.js";
 import { DevHosts } from "./dev-hosts.js";
 import { claimDefaultPorts, claimGivenPorts, DEFAULT_PORT, parsePort } from "./dev-ports.js";
 import { showHostLine } from "./host-output.js";
-import { LOADED_LIST, POLL_MS, SourceFiles } from "./source-files.js";
+import { LOADED_FILES_LOG_NAME, POLL_MS, SourceFiles } from "./source-files.js";
 
 const PACKAGE = "drumline/objects";
 const HOSTS = 3;
@@ -53,7 +53,7 @@ export async function runDev(output: Output, file: string, flags: DevFlags = {})
       output.note(`The usual ports from ${DEFAULT_PORT} on are in use, so this run has others.`);
     }
     if (keep !== undefined) await moveMaster(keep, ports.masters[0] ?? 0);
-    const options: ClusterLifeOptions = {
+    const options: ClusterLifecycleOptions = {
       name: "dev",
       keep,
       ports,
@@ -92,7 +92,7 @@ interface Running {
  */
 async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
   const hosts = new DevHosts(cluster, output, stop);
-  const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_LIST), first.files);
+  const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_FILES_LOG_NAME), first.files);
   let isOutdated = false;
   let problem = "";
   let retryMs = 0;

@@ -10,7 +10,7 @@ import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
  * Name of the file to which the hosts append a line of JSON for each file that they load. It lies beside their
  * configuration file.
  */
-export const LOADED_LIST = "loaded-files.jsonl";
+export const LOADED_FILES_LOG_NAME = "loaded-files.jsonl";
 export const POLL_MS = 250;
 
 /** Detects changes of a module's source files by polling them. */

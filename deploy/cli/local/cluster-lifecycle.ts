@@ -10,7 +10,7 @@ import { join, resolve } from "node:path";
 import { type ClusterOptions, LocalCluster } from "./local-cluster.js";
 
 /** Options of `withCluster`. */
-export interface ClusterLifeOptions extends Omit<ClusterOptions, "directory"> {
+export interface ClusterLifecycleOptions extends Omit<ClusterOptions, "directory"> {
   /** The command, for the name of the temporary directory. */
   readonly name: string;
   /** Directory for data and logs, which is kept. Default: a temporary one, which is removed unless the work failed. */
@@ -34,7 +34,7 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /** Calls `work`, then stops all processes. `stop` aborts if a signal ends the work. Resolves to the exit code. */
 export async function withCluster(
-  { name, keep, ...options }: ClusterLifeOptions,
+  { name, keep, ...options }: ClusterLifecycleOptions,
   view: ClusterLifecycleView,
   work: (cluster: LocalCluster, stop: AbortSignal) => Promise<number>,
 ): Promise<number> {

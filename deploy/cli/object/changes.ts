@@ -10,7 +10,7 @@ import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
-import { progressOn } from "../common/progress.js";
+import { createProgressPrinter } from "../common/progress.js";
 import { changeLine, checkpointOf } from "./archive/format.js";
 import { serveMetrics } from "./archive/metrics.js";
 import { ArchiveReader } from "./archive/reader.js";
@@ -87,7 +87,7 @@ function printer(after: string | undefined): Sink {
 async function archive(run: Run, directory: string, keepMs: number, httpAddress: string | undefined): Promise<void> {
   const { call, keyspace, stop } = run;
   const note = (text: string): void => call.output.note(escapeControlChars(text));
-  const progress = progressOn(call.output);
+  const progress = createProgressPrinter(call.output);
   const reader = new ArchiveReader(directory, keyspace, progress);
   const writer = new ArchiveWriter(reader, { keyspace, keepMs, now: Date.now, note });
   const status = () => ({ keyspace, directory: resolve(directory), mark: writer.usableMark });

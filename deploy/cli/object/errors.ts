@@ -7,7 +7,7 @@ import { FAILED_CALLS_KEPT } from "../../../shared/objects/operations.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
-import { type HostNames, hostNames } from "../common/host-names.js";
+import { type HostIdReplacer, hostNames } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { checkType, type ObjectSelector } from "./repair.js";
@@ -55,7 +55,7 @@ export function showErrors(call: Call, { keyspace, type, key }: ObjectSelector, 
 interface Following {
   readonly report: FailureReport;
   readonly ask: () => Promise<FailureReport>;
-  readonly named: HostNames;
+  readonly named: HostIdReplacer;
 }
 
 /**
@@ -117,7 +117,7 @@ function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): 
 }
 
 /** Formats a failure as text. Each line is escaped, because keys, arguments and exceptions are user input. */
-export function failureLines(failure: ObjectFailure, named: HostNames): string[] {
+export function failureLines(failure: ObjectFailure, named: HostIdReplacer): string[] {
   const { kind, type, key, shardId, timeMs, hostId, caller, error, text, stack, failures, dueMs } = failure;
   const where = [
     failure.id && (kind === "timer" ? `timer ${JSON.stringify(failure.id)}` : `id ${failure.id}`),

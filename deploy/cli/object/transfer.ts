@@ -14,8 +14,8 @@ import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { typesOf, withKeyspace } from "../common/objects.js";
-import { progressOn } from "../common/progress.js";
-import { foldArchive } from "./archive/export.js";
+import { createProgressPrinter } from "../common/progress.js";
+import { prepareArchiveExport } from "./archive/export.js";
 import type { ObjectName } from "./archive/fold.js";
 import { BASE_NAME, type Mark } from "./archive/format.js";
 import { ArchiveReader, basesIn } from "./archive/reader.js";
@@ -45,7 +45,7 @@ export async function exportObjects(
   if (file !== undefined && (file === "" || existsSync(file))) {
     throw invalid(`file is ${JSON.stringify(file)}, expected the name of a new file`);
   }
-  const progress = progressOn(call.output);
+  const progress = createProgressPrinter(call.output);
   let exported = 0;
   let mark: Mark | undefined;
   const onExported = (): void => {
@@ -120,7 +120,12 @@ async function exportArchive(
   // Sort beside the output file if there is one, because the temporary directory is often in memory.
   const sorter = new LineSorter(file === undefined ? tmpdir() : dirname(file));
   try {
-    const { fold, mark } = foldArchive(new ArchiveReader(from, keyspace, progressOn(output)), request, sorter, note);
+    const { fold, mark } = prepareArchiveExport(
+      new ArchiveReader(from, keyspace, createProgressPrinter(output)),
+      request,
+      sorter,
+      note,
+    );
     await writeLines(file, fold.lines(changedAfter !== undefined, { onExported, onAbsent }));
     return mark;
   } catch (error) {
@@ -171,7 +176,7 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
   const source = new ImportFile(
     file,
     flags.type === undefined ? undefined : splitList(flags.type),
-    progressOn(call.output),
+    createProgressPrinter(call.output),
   );
   const { output } = call;
   const warn = (text: string): void => output.note(escapeControlChars(`warning: ${text}`));

@@ -38,7 +38,7 @@ export interface ReadyHost {
 }
 
 /** Options of `openNodeHost`: the settings, output and lifecycle of the process that runs the host. */
-export interface HostProcess {
+export interface OpenNodeHostOptions {
   readonly output: Output;
   readonly values: NodeHostConfig;
   /** False if `values.nats` is only the default. */
@@ -60,7 +60,7 @@ export async function openNodeHost({
   logFields = {},
   notReady,
   onCaughtUp,
-}: HostProcess): Promise<ReadyHost> {
+}: OpenNodeHostOptions): Promise<ReadyHost> {
   const { env, registry } = processEnv(output, values, logFields);
   const apps = await loadApps(values.apps);
   const addresses = addressesOf(values);

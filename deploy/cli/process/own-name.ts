@@ -28,14 +28,17 @@ type Named = Pick<NodeHostConfig, "host" | "listenHost">;
  * If `host` does not look like a loopback address but resolves to one, returns that address. Returns undefined
  * otherwise, or if `listenHost` is set.
  */
-export async function hiddenLoopback({ host, listenHost }: Named, resolve = resolveName): Promise<string | undefined> {
+export async function resolveToLoopback(
+  { host, listenHost }: Named,
+  resolve = resolveName,
+): Promise<string | undefined> {
   if (listenHost !== undefined || isLoopback(host)) return undefined;
   const address = await resolve(host);
   return address !== undefined && isLoopback(address) ? address : undefined;
 }
 
 /** Returns the warning that only this machine can reach a process, with advice on what to do about it. */
-export function loopbackText(host: string, address: string): string {
+export function loopbackWarning(host: string, address: string): string {
   const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts), so no other machine reaches its ports`;
   return `${cause}: give --listen-host 0.0.0.0, or map ${host} to the address that the others use`;
 }
@@ -50,13 +53,13 @@ export async function withReachablePorts<Values extends MasterConfig | NodeHostC
   resolve = resolveName,
 ): Promise<Values> {
   const { host, tlsCert } = values;
-  const address = await hiddenLoopback(values, resolve);
+  const address = await resolveToLoopback(values, resolve);
   if (address === undefined) return await withIpv4Fallback(values);
   const addresses = await Promise.all(peersOf(values).map(resolve));
   // A name that does not resolve counts as another machine, because DNS may not be available yet during boot.
   const remote = addresses.filter((one) => one === undefined || !isLoopback(one));
   if (remote.length === 0 || tlsCert === undefined) {
-    logger[remote.length === 0 ? "warn" : "error"]({}, loopbackText(host, address));
+    logger[remote.length === 0 ? "warn" : "error"]({}, loopbackWarning(host, address));
     return await withIpv4Fallback(values);
   }
   const listenHost = remote.some((one) => one?.includes(":")) ? "::" : "0.0.0.0";

@@ -6,7 +6,7 @@
 
 import { existsSync } from "node:fs";
 import { type AdminService, PlannerModulePoller, startAdminService } from "../../../master/api/index.js";
-import { createDashboard, type MasterPage } from "../../../master/dashboard/index.js";
+import { createDashboard, type MasterDashboardAddress } from "../../../master/dashboard/index.js";
 import { deriveTiming } from "../../../master/detect/index.js";
 import {
   checkSchedules,
@@ -228,7 +228,7 @@ function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string 
  * Returns the dashboard URLs of all masters. Masters do not know each other's HTTP ports, so all are assumed to have
  * the same offset from the Raft port as on this master.
  */
-function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddress: string): MasterPage[] {
+function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddress: string): MasterDashboardAddress[] {
   const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1));
   const offset = portOf(httpAddress) - portOf(raftAddress);
   return all.map((master) => ({

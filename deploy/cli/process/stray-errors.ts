@@ -5,7 +5,7 @@
  */
 import { fileURLToPath } from "node:url";
 import type { Env } from "../../../shared/env/env.js";
-import { type ErrorHandler, guardedHandler, isInErrorHandler } from "../../../shared/env/error-tracker.js";
+import { type ErrorHandler, guardErrorHandler, isInErrorHandler } from "../../../shared/env/error-tracker.js";
 import { logFieldsOf, stackOf } from "../../../shared/text/thrown.js";
 
 /** The package's compiled code, and its sources, which stack traces name when source maps are on. */
@@ -24,7 +24,7 @@ export function isOwnFrame(frame: string): boolean {
  */
 export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">, tracker?: ErrorHandler): () => void {
   const { logger, metrics } = env;
-  const track = tracker && guardedHandler(tracker, env);
+  const track = tracker && guardErrorHandler(tracker, env);
   const count = metrics.counter(
     "drumline_object_stray_errors_total",
     "Rejected promises and exceptions that the application left unhandled",

@@ -23,7 +23,7 @@ import {
   moveReplica,
   releaseShard,
   removeHosts,
-  setScheduler,
+  setSchedulerPaused,
   undrainHosts,
 } from "../admin/changes.js";
 import type { RecoverShardFlags } from "../admin/recover.js";
@@ -78,10 +78,12 @@ export function addOperateVerbs(program: Command, run: Run): void {
   const scheduler = program.command("scheduler").description("pause and resume all changes by the masters");
   explained(scheduler.command("pause"))
     .description("suspend all operations; replicas are still restarted in place")
-    .action((flags: AdminRequestFlags) => run(({ output, admin }) => setScheduler(output, admin, true, flags))());
+    .action((flags: AdminRequestFlags) => run(({ output, admin }) => setSchedulerPaused(output, admin, true, flags))());
   explained(scheduler.command("resume"))
     .description("resume operations")
-    .action((flags: AdminRequestFlags) => run(({ output, admin }) => setScheduler(output, admin, false, flags))());
+    .action((flags: AdminRequestFlags) =>
+      run(({ output, admin }) => setSchedulerPaused(output, admin, false, flags))(),
+    );
   planned(scheduler.command("limits"))
     .description("show or change the limits on concurrent work; a change applies immediately to all masters")
     .option("--copies <number>", "maximum number of replicas being copied at a time, for repairs and balancing")

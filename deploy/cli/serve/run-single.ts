@@ -9,7 +9,7 @@ import type { ChangeLogBound } from "../../server/change-log.js";
 import { readServeFile } from "../../server/directory.js";
 import { MAIN, mainAppArgument } from "../../server/names.js";
 import { ProcessMetrics } from "../../server/process-metrics.js";
-import { SINGLE_DEFAULTS, SINGLE_KEYS, securityOf } from "../../server/settings.js";
+import { SINGLE_PROCESS_DEFAULTS, SINGLE_PROCESS_SETTING_KEYS, securityOf } from "../../server/settings.js";
 import { type SingleProcessDeployment, startSingleProcess } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
@@ -18,7 +18,7 @@ import { runHostStartHooks } from "../process/host-start.js";
 import { withIpv4Fallback } from "../process/ipv6.js";
 import { loggerOf } from "../process/logger.js";
 import { combineErrorHandlers } from "../process/module-errors.js";
-import { hiddenLoopback, loopbackText } from "../process/own-name.js";
+import { loopbackWarning, resolveToLoopback } from "../process/own-name.js";
 import { ProcessLifecycle } from "../process/process-lifecycle.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
 
@@ -33,7 +33,13 @@ interface Serving {
   readonly config: LoadedConfig<"serve">;
 }
 
-const USED: ReadonlySet<string> = new Set([...SINGLE_KEYS, "apps", "logLevel", "shutdownTimeout", "tlsDir"]);
+const USED: ReadonlySet<string> = new Set([
+  ...SINGLE_PROCESS_SETTING_KEYS,
+  "apps",
+  "logLevel",
+  "shutdownTimeout",
+  "tlsDir",
+]);
 
 /** Runs until the process is told to stop, and then exits. */
 export async function runSingle(serving: Serving): Promise<never> {
@@ -45,9 +51,9 @@ export async function runSingle(serving: Serving): Promise<never> {
     const apps = await loadApps(module === undefined ? values.apps : [...values.apps, mainAppArgument(module)]);
     const hasMain = apps.some(({ name }) => name === MAIN);
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
-    const loopback = await hiddenLoopback(values);
-    if (loopback !== undefined) logger.warn({}, loopbackText(values.host, loopback));
-    const isNamed = values.host !== SINGLE_DEFAULTS.host;
+    const loopback = await resolveToLoopback(values);
+    if (loopback !== undefined) logger.warn({}, loopbackWarning(values.host, loopback));
+    const isNamed = values.host !== SINGLE_PROCESS_DEFAULTS.host;
     if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
     const settings = await withIpv4Fallback(values);
     const calls = {

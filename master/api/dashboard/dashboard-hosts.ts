@@ -5,7 +5,7 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
 import { toHostMessages } from "../../views/views.js";
-import { wholeNumber } from "./query-params.js";
+import { parseWholeNumberParam } from "./query-params.js";
 
 const PAGE = 100;
 /**
@@ -69,7 +69,7 @@ export function* hostCells(view: PlanView, max: number): SteppedComputation<Host
 export function* hostPage(view: PlanView, params: URLSearchParams): SteppedComputation<object> {
   const state = params.get("state") ?? "";
   const search = (params.get("search") ?? "").toLowerCase();
-  const after = wholeNumber("after", params.get("after") ?? "0");
+  const after = parseWholeNumberParam("after", params.get("after") ?? "0");
   const cells = yield* cellsOf(view, (host) => isFound(host, search));
   const found = cells.filter((cell) => {
     return state === "" || cell.state === state || (state === "trouble" && rankOf(cell) < STATES.length);

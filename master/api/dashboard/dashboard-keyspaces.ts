@@ -15,13 +15,13 @@ import {
   budgetText,
   collectKeyspaceStats,
   type KeyspaceObjectStats,
+  keyspaceSummaryOf,
   type MethodRunStats,
-  rateOf,
-  summaryOf,
+  runsPerSecondOf,
   sumOf,
 } from "../../views/keyspace-views.js";
 import type { LeaderState } from "../../views/leader-state.js";
-import { stateOfShard } from "../../views/shard-views.js";
+import { stateOfKeyspaceShard } from "../../views/shard-views.js";
 
 const KEYSPACES_MAX = 200;
 const ROWS_MAX = 200;
@@ -38,7 +38,7 @@ export function* getKeyspacePanel(leading: LeaderState, name: string | null): St
   if (name !== null && chosen === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name));
   const listed = all.length <= KEYSPACES_MAX ? all : [...new Set([...troubled, ...all])].slice(0, KEYSPACES_MAX);
   return {
-    keyspaces: listed.map(summaryOf),
+    keyspaces: listed.map(keyspaceSummaryOf),
     more: all.length - listed.length,
     keyspace: chosen && detailsOf(leading, chosen),
   };
@@ -51,7 +51,7 @@ function detailsOf(leading: LeaderState, figures: KeyspaceObjectStats): object {
   for (const { type, count } of reports.flatMap(({ objects }) => objects))
     types.set(type, (types.get(type) ?? 0) + count);
   return {
-    ...summaryOf(figures),
+    ...keyspaceSummaryOf(figures),
     app: record?.spec.app ?? "",
     isAuto: record !== undefined && growthSettingsOf(record).wanted === "auto",
     growth: record === undefined ? "" : explainGrowth(leading.view, record),
@@ -76,7 +76,7 @@ function detailsOf(leading: LeaderState, figures: KeyspaceObjectStats): object {
     showsKeys: reports.some(({ showsKeys }) => showsKeys),
     hotKeys: hotKeysOf(reports),
     shardStates: (record?.ranges ?? []).flatMap(({ shardId }) =>
-      shardId === 0 ? [] : { shardId, state: stateOfShard(leading, shardId).state },
+      shardId === 0 ? [] : { shardId, state: stateOfKeyspaceShard(leading, shardId).state },
     ),
   };
 }
@@ -114,7 +114,7 @@ function hotKeysOf(reports: readonly KeyspaceReport[]): object[] {
   for (const report of reports) {
     for (const { type, key, runs } of report.hotKeys) {
       const before = sums.get(`${type} ${key}`)?.perSecond ?? 0;
-      sums.set(`${type} ${key}`, { type, key, perSecond: before + rateOf(runs, report) });
+      sums.set(`${type} ${key}`, { type, key, perSecond: before + runsPerSecondOf(runs, report) });
     }
   }
   return [...sums.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, HOT_KEYS_MAX);

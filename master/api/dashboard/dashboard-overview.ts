@@ -8,7 +8,7 @@ import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
 import { capacityNotes, waitsText } from "../../plan/index.js";
 import { hostFaults } from "../../views/host-notes.js";
-import { collectKeyspaceStats, summaryOf } from "../../views/keyspace-views.js";
+import { collectKeyspaceStats, keyspaceSummaryOf } from "../../views/keyspace-views.js";
 import type { LeaderState } from "../../views/leader-state.js";
 import { overloadNotes } from "../../views/overload-notes.js";
 import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
@@ -72,7 +72,7 @@ export function* overview(dashboard: DashboardContext): SteppedComputation<objec
   return {
     backup: backup && pick(backup, "text", "needsAttention"),
     certificates: certificates && pick(certificates, "text", "needsAttention"),
-    troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
+    troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(keyspaceSummaryOf),
     stalledReplicas: stallLines(plan),
     ...shardFindings(dashboard),
     hostNotes: hostFaults(view).lines,

@@ -26,7 +26,7 @@ import { getLoadPanel } from "./dashboard-load.js";
 import { getOperationPanel } from "./dashboard-operations.js";
 import { type DashboardContext, dashboardHeader, overview } from "./dashboard-overview.js";
 import { getShardPanel, shardPage } from "./dashboard-shards.js";
-import { wholeNumber } from "./query-params.js";
+import { parseWholeNumberParam } from "./query-params.js";
 
 const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, keyspaces, operations, settings, events";
 const QUESTION_LENGTH_MAX = 500;
@@ -69,7 +69,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
     case "shards":
       return yield* shardPage(dashboard, params);
     case "shard":
-      return getShardPanel(dashboard, wholeNumber("the shard", id));
+      return getShardPanel(dashboard, parseWholeNumberParam("the shard", id));
     case "keyspaces":
       return yield* getKeyspacePanel(dashboard, params.get("name"));
     case "settings":

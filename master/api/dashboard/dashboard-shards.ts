@@ -13,7 +13,7 @@ import type { LeaderState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
 import { loadOf, shardDetails, shardOf, stateOf } from "../../views/shard-views.js";
 import { operationsOfShard } from "./dashboard-operations.js";
-import { wholeNumber } from "./query-params.js";
+import { parseWholeNumberParam } from "./query-params.js";
 
 const LIMIT = 50;
 const LIMIT_MAX = 200;
@@ -47,11 +47,11 @@ interface Wanted extends Filter {
 /** Returns one page of the shard table. `params` contains the fields of `Wanted`. */
 export function* shardPage(leading: LeaderState, params: URLSearchParams): SteppedComputation<object> {
   const text = (name: string): string => params.get(name) ?? "";
-  const limit = wholeNumber("limit", text("limit") || String(LIMIT));
+  const limit = parseWholeNumberParam("limit", text("limit") || String(LIMIT));
   if (limit < 1 || limit > LIMIT_MAX) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `limit is ${limit}, expected 1 to ${LIMIT_MAX}`);
   }
-  const after = wholeNumber("after", text("after") || "0");
+  const after = parseWholeNumberParam("after", text("after") || "0");
   const filter = { state: text("state"), search: text("search").toLowerCase(), hostId: text("host") };
   return yield* selectShards(leading, { ...filter, after, limit, sort: sortOf(text("sort")) });
 }

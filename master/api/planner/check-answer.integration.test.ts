@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostFromWire, shardFromWire } from "../../../shared/client/masters/index.js";
 import { fc } from "../../../test/kit/fast-check.js";
-import { checkAnswer } from "./check-answer.js";
+import { checkPlannerAnswer } from "./check-answer.js";
 
 const INPUT = {
   hosts: ["a", "b"].map((hostId) => hostFromWire({ hostId })),
@@ -11,7 +11,7 @@ const INPUT = {
 };
 
 function check(answer: unknown) {
-  const slices = checkAnswer(answer, INPUT);
+  const slices = checkPlannerAnswer(answer, INPUT);
   for (;;) {
     const slice = slices.next();
     if (slice.done === true) return slice.value;

@@ -6,7 +6,7 @@ import type { ShardPlacement } from "../../../shared/types/placement.js";
 const REASON = /^[^\p{Cc}\p{Cf}\p{Cs}]{0,200}$/u;
 
 /** Returns the placements that differ from the current state. Throws an Error that names the first invalid value. */
-export function* checkAnswer(answer: unknown, input: PlannerInput): SteppedComputation<ShardPlacement[]> {
+export function* checkPlannerAnswer(answer: unknown, input: PlannerInput): SteppedComputation<ShardPlacement[]> {
   if (!Array.isArray(answer)) return wrong("the answer", answer, "an array of placements");
   const hostIds = new Set(input.hosts.map(({ hostId }) => hostId));
   const unnamed = new Map<unknown, ManagedShard>(input.shards.map((shard) => [shard.shardId, shard]));

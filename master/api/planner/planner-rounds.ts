@@ -20,9 +20,9 @@ import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { type PlannerModuleResult, type PlanView, usesPlannerModule } from "../../plan/index.js";
 import type { LeaderState } from "../../views/leader-state.js";
-import { shardOf, stateOfShard } from "../../views/shard-views.js";
+import { shardOf, stateOfKeyspaceShard } from "../../views/shard-views.js";
 import { hostList } from "../../views/views.js";
-import { checkAnswer } from "./check-answer.js";
+import { checkPlannerAnswer } from "./check-answer.js";
 
 /** Runs the operator's planner module. */
 export interface PlannerRunner {
@@ -109,7 +109,7 @@ export class PlannerModulePoller {
     }
     const shards: ManagedShard[] = [];
     for (const shard of this.#chosen.shards) {
-      shards.push(shardFromWire(shardOf(leading.view, shard, stateOfShard(leading, shard.shardId))));
+      shards.push(shardFromWire(shardOf(leading.view, shard, stateOfKeyspaceShard(leading, shard.shardId))));
       yield;
     }
     return shards;
@@ -124,7 +124,10 @@ export class PlannerModulePoller {
     });
     try {
       const answer = await Promise.race([this.#runner.ask(input), late]);
-      return { placements: await this.#master.slicer.run(checkAnswer(answer, input), "background"), problem: "" };
+      return {
+        placements: await this.#master.slicer.run(checkPlannerAnswer(answer, input), "background"),
+        problem: "",
+      };
     } catch (error) {
       const line = errorText(error)
         .slice(0, 300)

@@ -19,10 +19,10 @@ export interface MasterReplacement {
   readonly lineage: number;
 }
 
-export function writeReplacement(w: ByteWriter, { raftAddress, oldId, newId, lineage }: MasterReplacement): void {
+export function writeMasterReplacement(w: ByteWriter, { raftAddress, oldId, newId, lineage }: MasterReplacement): void {
   w.text(raftAddress).u64(oldId).u64(newId).u64(lineage);
 }
 
-export function readReplacement(r: ByteReader): MasterReplacement {
+export function readMasterReplacement(r: ByteReader): MasterReplacement {
   return { raftAddress: r.text(), oldId: r.u64(), newId: r.u64(), lineage: r.u64() };
 }

@@ -15,7 +15,7 @@ import { OpError } from "../../../shared/errors.js";
 import { FEATURE_LEVEL, newerVersionNeededMessage } from "../../../shared/types/features.js";
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
 import { growthSettingsOf, type KeyspaceRecord, readKeyspace, writeKeyspace } from "./keyspaces.js";
-import { readReplacement, writeReplacement } from "./master-replacement.js";
+import { readMasterReplacement, writeMasterReplacement } from "./master-replacement.js";
 import {
   readDefaults,
   readEvent,
@@ -111,7 +111,8 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeDefaults)];
   if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
   const { masterReplacement } = view;
-  if (masterReplacement !== undefined) yield [SECTION.masterReplacement, each([masterReplacement], writeReplacement)];
+  if (masterReplacement !== undefined)
+    yield [SECTION.masterReplacement, each([masterReplacement], writeMasterReplacement)];
   if (view.backups !== NO_BACKUPS) yield [SECTION.backups, each([view.backups], writeBackupHistory)];
   if (view.lastOnlyKeyspace !== "") yield [SECTION.lastOnlyKeyspace, [(w) => void w.text(view.lastOnlyKeyspace)]];
   const growing = [...view.keyspaces.values()].filter(({ growth }) => growth !== undefined);
@@ -241,7 +242,7 @@ export class SnapshotDecoder {
         state.snapshotRate = r.u64();
         break;
       case SECTION.masterReplacement:
-        state.masterReplacement = readReplacement(r);
+        state.masterReplacement = readMasterReplacement(r);
         break;
       case SECTION.backups:
         state.backups = readBackupHistory(r);

@@ -50,7 +50,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
  * Updates the split record of a shard that is being deleted. If the shard was retired by a split, the record is kept,
  * because it tells which backups are older than the children. Otherwise it is removed.
  */
-export function endSplitOfDeleted(state: MasterState, shardId: ShardId): void {
+export function updateSplitOfDeletedShard(state: MasterState, shardId: ShardId): void {
   const split = findRetiringSplit(state, shardId);
   if (split === undefined) state.splits.delete(shardId);
   else state.splits.set(shardId, { ...split, stage: "done" });

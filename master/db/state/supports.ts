@@ -6,7 +6,7 @@
  * command below that feature level. Code that has a fallback, or wants to explain the refusal, calls `supports` first.
  */
 import { OpError } from "../../../shared/errors.js";
-import { FEATURES, type Feature, HOSTS_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURES, type Feature, FIRST_LEVEL_REQUIRING_HOSTS, versionOfLevel } from "../../../shared/types/features.js";
 import type { MasterView } from "./state.js";
 
 type Levelled = Pick<MasterView, "featureLevel">;
@@ -21,7 +21,8 @@ export function checkSupported(state: Levelled, kind: string): void {
   if (!isFeature(kind) || supports(state, kind)) return;
   const version = versionOfLevel(FEATURES[kind]);
   const what = `${kind} needs feature level ${FEATURES[kind]}, ${state.featureLevel} is in force`;
-  const hosts = FEATURES[kind] < HOSTS_LEVEL_MIN ? "" : " and hosts, or in a new deployment wait until a host is up";
+  const hosts =
+    FEATURES[kind] < FIRST_LEVEL_REQUIRING_HOSTS ? "" : " and hosts, or in a new deployment wait until a host is up";
   throw new OpError("DL_ERR_VERSION", `${what}: install version ${version} or later on all masters${hosts}`);
 }
 

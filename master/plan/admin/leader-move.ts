@@ -15,7 +15,7 @@ import type { MemberFacts } from "../member-facts.js";
 import { filterText } from "../placement/placement-rules.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction, PlanView, WaitsForShard } from "../types.js";
-import { leadObstacleText } from "../wait-text.js";
+import { leaderTransferObstacleText } from "../wait-text.js";
 import type { LeaderTransferObstacle } from "../waits.js";
 import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
 
@@ -51,7 +51,7 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
   if (why !== undefined)
     throw new OpError(
       "DL_ERR_UNSAFE",
-      `replica ${replicaId} on ${hostId} cannot become the leader: ${leadObstacleText(why)}`,
+      `replica ${replicaId} on ${hostId} cannot become the leader: ${leaderTransferObstacleText(why)}`,
     );
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
   // The replica's integrity check after a crash may finish at any moment, so warn instead of rejecting the request.

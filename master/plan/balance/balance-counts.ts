@@ -5,7 +5,7 @@ import type { PlanContext } from "../context.js";
 import type { Imbalance } from "../waits.js";
 
 /** The counts of two hosts may always differ by this fraction of the mean count per host. */
-export const TOLERATED_SHARE = 0.05;
+export const IMBALANCE_TOLERANCE_FRACTION = 0.05;
 
 /**
  * Returns the difference in replicas that balancing accepts between two hosts. It is also the difference in leaders
@@ -14,7 +14,7 @@ export const TOLERATED_SHARE = 0.05;
  */
 export function balanceToleranceOf({ view }: PlanContext, mean: number): number {
   const hasAutoShards = [...view.db.keyspaces.values()].some(({ growth }) => growth?.wanted === "auto");
-  return Math.max(hasAutoShards ? 1 : 2, Math.ceil(TOLERATED_SHARE * mean));
+  return Math.max(hasAutoShards ? 1 : 2, Math.ceil(IMBALANCE_TOLERANCE_FRACTION * mean));
 }
 
 /** The number of replicas that each host will have after the open moves. */

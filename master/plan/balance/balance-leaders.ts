@@ -34,7 +34,7 @@ const PAUSE = { active: { ms: 200, msPerShard: 0.01 }, idle: { ms: 1_000, msPerS
 const EXPLAINED_MAX = 4;
 
 /** The result of a round of leader balancing. `stuck` is a hot shard whose leadership no less busy host can take. */
-export interface LeaderBalance {
+export interface LeaderBalanceResult {
   readonly actions: readonly PlannedAction[];
   readonly stuck?: BlockedHotShard | undefined;
 }
@@ -43,7 +43,7 @@ export interface LeaderBalance {
  * Runs one round of leader balancing, if one is due. The reasons for the remaining imbalances are stored in
  * `ctx.memory.leaderBalance`.
  */
-export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBalance> {
+export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBalanceResult> {
   const { memory, view } = ctx;
   const last = memory.leaderBalance;
   if (!ctx.mayPlan) {

@@ -3,7 +3,7 @@ import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
-import { TOLERATED_SHARE } from "./balance-counts.js";
+import { IMBALANCE_TOLERANCE_FRACTION } from "./balance-counts.js";
 
 /** A shard with its current leader, and the hosts to which leader balancing could move the leadership. */
 export interface ShardLeadership {
@@ -76,7 +76,7 @@ export class LeaderTally {
 
   /** Two hosts are uneven if their counts differ by more than this. */
   get tolerance(): number {
-    return Math.max(1, Math.floor(TOLERATED_SHARE * this.mean));
+    return Math.max(1, Math.floor(IMBALANCE_TOLERANCE_FRACTION * this.mean));
   }
 
   /**

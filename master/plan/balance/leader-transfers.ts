@@ -13,20 +13,20 @@ import {
   LAST_CHOICE_PENALTY,
   leaderCandidatePenalty,
 } from "../eligibility.js";
-import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
+import { buildRetriedRequest, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import type { TransferPurpose } from "../memory.js";
+import type { StepTransferReason } from "../memory.js";
 import { compareRanks } from "../placement/placement.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
-import { isFaster } from "./slow-hosts.js";
+import { isHostFaster } from "./slow-hosts.js";
 
 /** A step that wants the leadership to move first waits for at most this many times `retryMs`. */
 const TRANSFER_RETRIES = 4;
 
 /** Plans a leadership transfer if the leader's host is being taken out of use, or keeps failing. */
-export function planLeaderEvacuation(ctx: PlanContext, facts: ShardFacts): Housekeeping {
+export function planLeaderEvacuation(ctx: PlanContext, facts: ShardFacts): HousekeepingResult {
   const { leader } = facts;
   const why = leader === undefined ? undefined : ctx.evacuationReason(leader.hostId);
   if (why === undefined) return NO_HOUSEKEEPING;
@@ -42,7 +42,7 @@ export function* moveLeadersOffSlowHosts(ctx: PlanContext): SteppedComputation<r
       if (shard?.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== undefined) continue;
       const facts = shardFacts(ctx, shard, shard.confirmed);
       if (facts.leader?.hostId !== hostId) continue;
-      const faster = (other: HostId): boolean => !ctx.slow.hosts.has(other) && isFaster(ctx.view, other, hostId);
+      const faster = (other: HostId): boolean => !ctx.slow.hosts.has(other) && isHostFaster(ctx.view, other, hostId);
       const handing = transferLeader(ctx, facts, `host ${hostId} is slow (${why})`, faster);
       actions.push(...handing.actions);
       yield;
@@ -57,11 +57,11 @@ export function transferLeader(
   facts: ShardFacts,
   why: string,
   fits: (hostId: HostId) => boolean = () => true,
-): Housekeeping {
+): HousekeepingResult {
   const { leader, shard } = facts;
   if (leader === undefined) return NO_HOUSEKEEPING;
   const { hostId } = leader;
-  const waitingFor = (wait: Wait): Housekeeping => ({ actions: [], doing: [], waiting: [wait] });
+  const waitingFor = (wait: Wait): HousekeepingResult => ({ actions: [], doing: [], waiting: [wait] });
   const target = chooseNextLeader(ctx, facts, (to) => to !== hostId && fits(to));
   if (target === undefined) return waitingFor({ kind: "noNextLeader", reason: why });
   if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor({ kind: "transferLimit", reason: why });
@@ -82,7 +82,11 @@ export function hasNextLeader(ctx: PlanContext, facts: ShardFacts, fits: (hostId
  * True while a step should still wait for the leadership to move. The step continues after a timeout, because a
  * transfer that never succeeds must not block it.
  */
-export function mayAwaitTransfer(ctx: PlanContext, { shard, leader }: ShardFacts, purpose: TransferPurpose): boolean {
+export function mayAwaitTransfer(
+  ctx: PlanContext,
+  { shard, leader }: ShardFacts,
+  purpose: StepTransferReason,
+): boolean {
   const epoch = purpose === "diverged" ? leader?.info.replicaId : shard.operationId;
   return !ctx.memory.shard(shard.shardId).hasLasted(purpose, TRANSFER_RETRIES * ctx.view.config.retryMs, epoch);
 }

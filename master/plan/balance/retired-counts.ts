@@ -7,12 +7,12 @@ import { findRetiringSplit, type MasterView, membersOfShard } from "../../db/ind
 import type { CurrentReports } from "../../detect/index.js";
 
 /** For each host, how many of its replicas and leaders belong to shards that a split has retired. */
-export interface RetiredCounts {
+export interface RetiredShardCounts {
   readonly replicas: ReadonlyMap<HostId, number>;
   readonly leaders: ReadonlyMap<HostId, number>;
 }
 
-export function retiredCounts(db: MasterView, current: CurrentReports): RetiredCounts {
+export function retiredCounts(db: MasterView, current: CurrentReports): RetiredShardCounts {
   const [replicas, leaders] = [new Map<HostId, number>(), new Map<HostId, number>()];
   for (const { shardId } of db.splits.values()) {
     const shard = db.shards.get(shardId);

@@ -92,7 +92,7 @@ function middleOf(values: readonly number[], least: number): number {
 }
 
 /** True if the host is known to be faster than the slow host `than` in all measurements. */
-export function isFaster({ reports }: PlanView, hostId: HostId, than: HostId): boolean {
+export function isHostFaster({ reports }: PlanView, hostId: HostId, than: HostId): boolean {
   const load = reports.of(hostId)?.load;
   const slow = reports.of(than)?.load;
   if (load === undefined || slow === undefined) return false;

@@ -73,7 +73,7 @@ export class HostCapacity {
    */
   warnings(hostId: HostId, shardId: ShardId): string[] {
     const name = this.lackOf(hostId, shardId, "repair")?.resource.name;
-    return name === undefined ? [] : [`warning: ${tooSmallText(name, hostId, shardId)}`];
+    return name === undefined ? [] : [`warning: ${capacityShortageText(name, hostId, shardId)}`];
   }
 
   /** True if the host is so low on capacity that it should get the replica only when no other host can take it. */
@@ -163,7 +163,7 @@ export class HostCapacity {
 }
 
 /** Returns the sentence which says that the host's disk or heap may be too small for the shard. */
-export function tooSmallText(name: ResourceName, hostId: HostId, shardId: ShardId): string {
+export function capacityShortageText(name: ResourceName, hostId: HostId, shardId: ShardId): string {
   return `the ${name} of ${hostId} may be too small for shard ${shardId}`;
 }
 

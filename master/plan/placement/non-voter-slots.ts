@@ -9,7 +9,7 @@ import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { isTooOld } from "../host-levels.js";
+import { isHostTooOld } from "../host-levels.js";
 import { filterText, type HostFilter, matchesHostFilters } from "./placement-rules.js";
 
 /** One non-voting member that the shard should have, with the conditions for its host. */
@@ -67,7 +67,7 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;
   const lost = liveness === undefined || liveness === "down";
-  const isInUse = !lost && !host.removed && !host.draining && host.admitted && !isTooOld(ctx.view, host.hostId);
+  const isInUse = !lost && !host.removed && !host.draining && host.admitted && !isHostTooOld(ctx.view, host.hostId);
   return isInUse && host.apps.includes(app);
 }
 

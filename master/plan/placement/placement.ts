@@ -16,7 +16,7 @@ import {
 } from "../../db/index.js";
 import { HOST_STATES, type HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { isTooOld } from "../host-levels.js";
+import { isHostTooOld } from "../host-levels.js";
 import type { HostObstacle, HostShortage, Wait } from "../waits.js";
 import type { NonVoterSlot } from "./non-voter-slots.js";
 import { filterText, labelOf, matchesHostFilters } from "./placement-rules.js";
@@ -172,7 +172,7 @@ export function whyHostCannotTakeReplica(
   if (isTaken && !isClearing(ctx, host.hostId, request)) return { kind: "taken" };
   if (!host.admitted) return { kind: "notAdmitted" };
   if (host.draining) return { kind: "draining" };
-  if (isTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
+  if (isHostTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
   // For an urgent repair, a host that was failing but is stable now is better than no host. A newly started master
   // would not even know that host's history.

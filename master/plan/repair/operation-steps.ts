@@ -26,7 +26,7 @@ import {
   whyHostLost,
 } from "./host-requests.js";
 import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
-import { isLedByDiverged } from "./quarantine.js";
+import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
 import { lostVotingMembers, promotionRaisesQuorum, stepToTake } from "./replacement.js";
 import { checkStepTimeout, type OperationEnd } from "./step-timeout.js";
@@ -149,7 +149,7 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
   if (facts.membership.removed.has(newMember.replicaId)) return { state: "failed", note: "the new member was removed" };
   const unfit = endIfNewMemberUnfit(running, newMember);
   if (unfit !== undefined) return unfit;
-  if (isLedByDiverged(running.ctx, facts)) {
+  if (hasDivergedLeader(running.ctx, facts)) {
     return { state: "failed", note: "it may be a copy of a replica whose state differs" };
   }
   if (operation.kind === "makeUp" && facts.voters.length >= facts.shard.spec.voters) {

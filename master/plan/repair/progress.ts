@@ -74,7 +74,9 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
     follower.step !== undefined && match === 0 && sentBytes === 0 && isBehindSmallCopies(ctx, follower);
   // Under overload, a member may keep storing entries and still fall behind the clients. That is not its fault.
   const isOutpaced =
-    follower.step === undefined && match > (last?.match ?? 0) && isUnderOverload(ctx, follower.hostId, leader);
+    follower.step === undefined &&
+    match > (last?.match ?? 0) &&
+    isMemberOrLeaderOverloaded(ctx, follower.hostId, leader);
   const isExcused = isOutpaced || (furthestBytes === 0 && (awaitsTurn || isQueued(ctx, follower)));
   // If no snapshot is sent, estimate the transferred data from the fraction of the log that has arrived.
   const loggedBytes = furthestBytes === 0 ? (sizeOf(follower) * match) / Math.max(1, commit) : 0;
@@ -112,7 +114,7 @@ export function keepProgress(ctx: PlanContext, shardId: ShardId, replicaId: Repl
 }
 
 /** True if the member's host or its leader's host is overloaded. */
-export function isUnderOverload(ctx: PlanContext, hostId: HostId, leader: LeaderClaim | undefined): boolean {
+export function isMemberOrLeaderOverloaded(ctx: PlanContext, hostId: HostId, leader: LeaderClaim | undefined): boolean {
   return ctx.isOverloaded(hostId) || (leader !== undefined && ctx.isOverloaded(leader.hostId));
 }
 

@@ -7,19 +7,19 @@
 
 import { mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { buildRetriedRequest, type Housekeeping, NO_HOUSEKEEPING } from "../housekeeping.js";
+import { buildRetriedRequest, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { Wait } from "../waits.js";
 
 /** True if the leader's state differs from the majority's, so that nothing may be copied from it. */
-export function isLedByDiverged(ctx: PlanContext, { shard, leader }: ShardFacts): boolean {
+export function hasDivergedLeader(ctx: PlanContext, { shard, leader }: ShardFacts): boolean {
   return leader !== undefined && ctx.isQuarantined(shard.shardId, leader.info.replicaId);
 }
 
-export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): Housekeeping {
+export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): HousekeepingResult {
   const { shard, leader } = facts;
   if (ctx.view.db.quarantines.get(shard.shardId) === undefined) return NO_HOUSEKEEPING;
-  const actions: Housekeeping["actions"][number][] = [];
+  const actions: HousekeepingResult["actions"][number][] = [];
   const doing: string[] = [];
   const waiting: Wait[] = [];
   for (const { replicaId, hostId, condition, role } of facts.members) {

@@ -36,7 +36,7 @@ import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { BuiltOperation, UnplacedOperation, WantedOperation } from "./operation-outcome.js";
-import { isLedByDiverged } from "./quarantine.js";
+import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
 import { lostVotingMembers, promotionRaisesQuorum } from "./replacement.js";
 import { restartInPlace } from "./stalled.js";
@@ -227,7 +227,7 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): 
   const refusal = checkQuorumForStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
   if (refusal !== undefined) return { ...refusal, blocked: "add" };
   // The new member would get its state from this leader.
-  if (isLedByDiverged(ctx, facts)) return { kind: "divergedLeader" };
+  if (hasDivergedLeader(ctx, facts)) return { kind: "divergedLeader" };
   // A shard that crashes its hosts would crash the new host as well.
   const hostIds = hostsCrashedByShard(ctx, facts);
   if (hostIds.length > 0) return { kind: "crashesFollow", hostIds };

@@ -27,7 +27,7 @@ import { assessShardLoss } from "./survivors.js";
 export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
 
 /** A restore from an export that has passed the checks: the chosen host, and the commands that start the restore. */
-export interface RestoreSpec {
+export interface RestorePlan {
   readonly hostId: HostId;
   /** The commands to propose. They cancel the shard's open operation, if there is one, and open the restore. */
   readonly commands: readonly Command[];
@@ -54,7 +54,7 @@ export interface RestoreInput {
  * - DL_ERR_SHARD_NOT_READY if that is not known yet,
  * - DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN or DL_ERR_NOT_PLACEABLE.
  */
-export function planRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestoreSpec {
+export function planRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestorePlan {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone || shard.confirmed === undefined) {

@@ -13,7 +13,7 @@ import type { PlanView } from "../types.js";
 /** From this size on, a shard counts as large: copying it takes longer than the membership changes of its repair. */
 export const LARGE_BYTES = 4 * 1024 * 1024;
 /** This many of the smallest shards count as one operation. It is a power of two, so sums of weights are exact. */
-export const SMALL_SHARDS_PER_SLOT = 32;
+export const SMALL_SHARDS_PER_OPERATION = 32;
 
 /**
  * True if the repair limits have their default values. Weights apply only then, because an operator who has changed a
@@ -33,5 +33,5 @@ export function transferWeight({ db, reports }: PlanView, shardId: ShardId): num
   // The size may be that of an old snapshot, while the heap shows what has been written since. A tiny state can
   // also have megabytes of log, for example a counter that is incremented often.
   const share = Math.max(1, sizeBytes + workBytes, heapBytes, logBytes) / LARGE_BYTES;
-  return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_SLOT) / SMALL_SHARDS_PER_SLOT);
+  return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_OPERATION) / SMALL_SHARDS_PER_OPERATION);
 }

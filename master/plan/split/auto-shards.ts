@@ -27,7 +27,7 @@ import { findBrokenPlacementRule } from "../placement/placement.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
-import { expectedPauseMs, PAUSE_MS_MAX, pauseText, splitWeightOf, splitWeightText } from "./pause.js";
+import { expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf, splitWeightText } from "./pause.js";
 
 /**
  * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. A reported
@@ -94,7 +94,7 @@ export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit
  * Counts the shards that `--shards auto` would split for their size, but does not, because the pause would be so long
  * that an operator must consent.
  */
-export function countOversized(view: PlanView): number {
+export function countOversizedShards(view: PlanView): number {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return [...view.db.keyspaces.values()]
     .filter((one) => growthSettingsOf(one).wanted === "auto" && one.isCopy !== true && one.ranges.length < SHARDS_MAX)
@@ -107,7 +107,7 @@ export function countOversized(view: PlanView): number {
  * Returns a warning line for each keyspace that has large shards which should be split soon, with the number of such
  * shards. It covers all keyspaces, and not only those with `--shards auto`.
  */
-export function largeShards(view: PlanView): { readonly count: number; readonly line: string }[] {
+export function largeShardWarnings(view: PlanView): { readonly count: number; readonly line: string }[] {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   return [...view.db.keyspaces.values()].flatMap((keyspace) => {
     const { name, spec, isCopy, ranges } = keyspace;
@@ -125,7 +125,7 @@ export function largeShards(view: PlanView): { readonly count: number; readonly 
     const { shardId, load } = largest.part;
     const pauseMs = expectedPauseMs(load, storageOf(spec.app));
     const others = large.length === 1 ? "" : ` (${large.length} shards are large)`;
-    const command = `drumline shard split ${shardId}${pauseMs > PAUSE_MS_MAX ? " --allow-pause" : ""}`;
+    const command = `drumline shard split ${shardId}${pauseMs > SPLIT_PAUSE_MS_MAX ? " --allow-pause" : ""}`;
     const pause = `a split pauses it for ${pauseText(pauseMs)}`;
     return { count: large.length, line: `keyspace ${name}: ${largest.reason}${others}; ${pause}: ${command}` };
   });
@@ -219,7 +219,7 @@ function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): Spl
 
 function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): SplitObstacle | undefined {
   const pauseMs = expectedPauseMs(load, storageOf(spec.app));
-  return pauseMs <= PAUSE_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
+  return pauseMs <= SPLIT_PAUSE_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
 }
 
 function whyNotNow(ctx: PlanContext): SplitObstacle | undefined {

@@ -39,7 +39,7 @@ const COPIED_SHARE = 1 / 8;
  * Returns what the host lacks for splitting the shard, as a phrase that completes the sentence "the host has …".
  * Undefined if the host has enough capacity, or does not report its capacity.
  */
-export function whyNoCapacity(
+export function whyNoCapacityForSplit(
   ctx: PlanContext,
   hostId: HostId,
   parent: ShardLoad | undefined,

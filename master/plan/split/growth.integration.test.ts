@@ -8,7 +8,7 @@ import type { ReportView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { forecastGrowth, type PlanView, plan, planRequestedSplit } from "../index.js";
 import { waitsText } from "../wait-text.js";
-import { whyNoCapacity } from "./capacity.js";
+import { whyNoCapacityForSplit } from "./capacity.js";
 
 const MB = 1_000_000;
 
@@ -115,7 +115,7 @@ test("waiting work and stored answers need memory with either storage, and answe
     const lack = (workBytes: number, copiedBytes: number): string => {
       g.shardLoad = { workBytes, copiedBytes, heapBytes: storage === "memory" ? workBytes : 0 };
       const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
-      return whyNoCapacity(ctx, "h1", ctx.current.leaderOf(1)?.info.load, storage) ?? "";
+      return whyNoCapacityForSplit(ctx, "h1", ctx.current.leaderOf(1)?.info.load, storage) ?? "";
     };
     assert.equal(lack(40 * MB, MB), "");
     assert.match(lack(40 * MB, 40 * MB), /another copy of 40 MB of stored answers/);
@@ -129,7 +129,7 @@ test("a split needs a share of the heap that shards take, not of what the proces
   const lack = (heapDataBytes: number): string => {
     g.load = { heapLimitBytes: 100 * MB, heapLiveBytes: 45 * MB, heapDataBytes };
     const ctx = new PlanContext(g.seen(), g.seen().detector.effectiveMs, 0);
-    return whyNoCapacity(ctx, "h1", ctx.current.leaderOf(1)?.info.load, "memory") ?? "";
+    return whyNoCapacityForSplit(ctx, "h1", ctx.current.leaderOf(1)?.info.load, "memory") ?? "";
   };
   assert.equal(lack(4 * MB), "");
   assert.match(lack(44 * MB), /of free heap/);

@@ -4,7 +4,7 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 
 /** A split that is expected to pause its shard for longer than this needs the consent of an operator. */
-export const PAUSE_MS_MAX = 5_000;
+export const SPLIT_PAUSE_MS_MAX = 5_000;
 
 /**
  * The part of the pause that does not depend on the size: the masters' steps, and the elections in the two new shards.
@@ -41,7 +41,7 @@ export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStor
  */
 export function pauseText(expectedMs: number): string {
   const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);
-  return `about ${secondsText(expectedMs)}${busyMs > PAUSE_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
+  return `about ${secondsText(expectedMs)}${busyMs > SPLIT_PAUSE_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
 }
 
 /** Describes a shard by its size or by its number of items, whichever determines its weight. */

@@ -20,8 +20,8 @@ import type { PlanContext } from "../context.js";
 import { applyShardRules } from "../shard-rules.js";
 import { splitObstacleText } from "../wait-text.js";
 import type { SplitObstacle } from "../waits.js";
-import { splitPreparingOnHost, whyNoCapacity } from "./capacity.js";
-import { expectedPauseMs, PAUSE_MS_MAX, pauseText, splitWeightText } from "./pause.js";
+import { splitPreparingOnHost, whyNoCapacityForSplit } from "./capacity.js";
+import { expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightText } from "./pause.js";
 
 /**
  * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
@@ -94,7 +94,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
   const storage = storageOf(shard.spec.app);
   const cautions: SplitObstacle[] = [];
   for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
-    const lack = whyNoCapacity(ctx, hostId, leader.load, storage);
+    const lack = whyNoCapacityForSplit(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return { kind: "noRoom", shardId, hostId, evidence: lack };
     const other = splitPreparingOnHost(ctx, hostId)?.shardId;
     if (other !== undefined) cautions.push({ kind: "hostSplitting", hostId, shardId: other });
@@ -145,7 +145,7 @@ function codeOf(obstacle: SplitObstacle): ErrorCode {
 
 /** Returns the obstacle for a pause that is so long that an operator must consent; undefined for a shorter pause. */
 export function longPauseObstacle(shardId: ShardId, pauseMs: number): SplitObstacle | undefined {
-  return pauseMs <= PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
+  return pauseMs <= SPLIT_PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
 }
 
 export function longPauseText(shardId: ShardId, pauseMs: number): string {

@@ -31,7 +31,7 @@ import { STEP_TEXTS } from "../repair/operation-steps.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import { waitsText } from "../wait-text.js";
-import type { SplitPreparation, Wait } from "../waits.js";
+import type { AwaitedSplitStep, Wait } from "../waits.js";
 import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /**
@@ -168,7 +168,7 @@ function createChildren(running: Running): OperationOutcome {
       return publish(running);
   }
   const first = needed ?? (leaderless === undefined ? missing[0] : undefined);
-  const awaits: SplitPreparation =
+  const awaits: AwaitedSplitStep =
     first === undefined
       ? { kind: "leader", shardId: leaderless?.shardId }
       : { kind: "replica", shardId: first.shardId, replicaId: first.place.replicaId, hostId: first.place.hostId };

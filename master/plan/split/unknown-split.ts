@@ -13,14 +13,14 @@ import { buildCommitAction } from "../repair/host-requests.js";
 import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "../repair/operation-outcome.js";
 import type { PlanView } from "../types.js";
 import { wasSplitText } from "../wait-text.js";
-import type { UnknownSplit } from "../waits.js";
+import type { UnknownSplitState } from "../waits.js";
 
 /** Records a split that shard 0 does not know, from the report of its retired parent, once all children are known. */
 export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): OperationOutcome {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
   const ids = children.map((child) => child.shardId);
-  const unknown = (state: UnknownSplit): OperationOutcome => outcomeWithWaits("", { kind: "unknownSplit", state });
+  const unknown = (state: UnknownSplitState): OperationOutcome => outcomeWithWaits("", { kind: "unknownSplit", state });
   if (!slotsByShard(db.keyspaces).has(shardId)) return unknown({ kind: "noKeyspace", children: ids });
   const missing = children.find((child) => db.shards.get(child.shardId)?.tombstone !== false);
   if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });

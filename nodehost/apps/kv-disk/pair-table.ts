@@ -15,7 +15,7 @@
 
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { type ChangeAccount, ChangeBudget, changedPageBytes } from "../../../shared/types/change-budget.js";
+import { type ChangeAccount, changedPageBytes, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { extendPairHash, StateHash, startPairHash } from "../kv/kv-hash.js";
@@ -81,7 +81,11 @@ export class PairTable implements KvPairs {
   }
 
   /** Opens and verifies the table in this directory; see table-open.ts. */
-  static async open(directory: string, options?: OpenOptions, budget = new ChangeBudget()): Promise<PairTable> {
+  static async open(
+    directory: string,
+    options?: OpenOptions,
+    budget = new UncommittedChangeBudget(),
+  ): Promise<PairTable> {
     return new PairTable(await openTable(directory, options), budget.open());
   }
 

@@ -9,7 +9,7 @@ import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
 /** The replica whose entries an `ApplyLoop` applies, and which the loop notifies of its progress. */
-export interface ApplyOwner {
+export interface ApplyLoopListener {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   /** Some entries may have been applied. */
@@ -23,11 +23,11 @@ export interface ApplyOwner {
 
 export class ApplyLoop {
   readonly #rsm: ReplicaStateMachine;
-  readonly #owner: ApplyOwner;
+  readonly #owner: ApplyLoopListener;
   readonly #ports: Pick<ReplicaPorts, "env" | "logger">;
   #busy = false;
 
-  constructor(rsm: ReplicaStateMachine, owner: ApplyOwner, ports: Pick<ReplicaPorts, "env" | "logger">) {
+  constructor(rsm: ReplicaStateMachine, owner: ApplyLoopListener, ports: Pick<ReplicaPorts, "env" | "logger">) {
     this.#rsm = rsm;
     this.#owner = owner;
     this.#ports = ports;

@@ -16,7 +16,7 @@ import type { HostedReplica } from "./ports.js";
 const COUNTED_BYTES_MIN = 4 * 1024;
 
 /** Supplies the limit of a `WriteBudget`, and is told when writes end. `HeapMonitor` implements it. */
-export interface BudgetSource {
+export interface WriteBudgetSource {
   /** The host's current limit for the size of writes in flight. At 0, all writes must wait. */
   readonly writeBytesMax: number;
   /** True if unapplied entries will use up the remaining heap. All writes except small ones must then wait. */
@@ -26,7 +26,7 @@ export interface BudgetSource {
 }
 
 export class WriteBudget {
-  readonly #source: BudgetSource;
+  readonly #source: WriteBudgetSource;
   readonly #own = new Map<HostedReplica, number>();
   /**
    * The replicas whose writes are waiting, the longest waiting first, each with a function that retries its writes. The
@@ -35,7 +35,7 @@ export class WriteBudget {
   readonly #waiting = new Map<HostedReplica, () => boolean>();
   #bytes = 0;
 
-  constructor(source: BudgetSource) {
+  constructor(source: WriteBudgetSource) {
     this.#source = source;
   }
 

@@ -4,7 +4,7 @@ import type { Env, Logger } from "../../../shared/env/env.js";
 import type { BlockBuilder } from "../../../shared/raft/block.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { TimeSlicer } from "../../../shared/scheduling/slicer.js";
-import type { ChangeBudget } from "../../../shared/types/change-budget.js";
+import type { UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { SharedStoreResources } from "../../../shared/types/storage.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
@@ -98,7 +98,7 @@ export interface ReplicaPorts {
   readonly hosts: HostWatch;
   readonly leaderless: LeaderlessShards;
   readonly slicer: TimeSlicer;
-  readonly diskChanges: ChangeBudget;
+  readonly diskChanges: UncommittedChangeBudget;
   readonly diskShared: SharedStoreResources;
   readonly sendSlots: SendSlots;
   readonly sendRate: RateLimit;

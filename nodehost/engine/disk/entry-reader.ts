@@ -14,7 +14,7 @@ import type { LogReader } from "../../raft/types.js";
 const KEPT_READS = 4;
 
 /** The callbacks through which an `AsyncLogReader` reports that a read has finished or failed. */
-export interface ReaderOwner {
+export interface LogReadListener {
   /** Entries that were "pending" can be requested again. */
   entriesFetched(): void;
   readFailed(error: unknown): void;
@@ -23,11 +23,11 @@ export interface ReaderOwner {
 export class AsyncLogReader implements LogReader {
   readonly #logDb: LogDb;
   readonly #key: ReplicaKey;
-  readonly #owner: ReaderOwner;
+  readonly #owner: LogReadListener;
   readonly #kept = new LazyMap<Index, readonly EntryBlock[]>();
   readonly #reading = new LazyMap<Index, true>();
 
-  constructor(logDb: LogDb, key: ReplicaKey, owner: ReaderOwner) {
+  constructor(logDb: LogDb, key: ReplicaKey, owner: LogReadListener) {
     this.#logDb = logDb;
     this.#key = key;
     this.#owner = owner;

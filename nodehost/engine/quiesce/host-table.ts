@@ -13,7 +13,7 @@ import type { Hello } from "../../transport/port.js";
 import { QuiescedShardSet } from "./quiesced-shards.js";
 
 /** An empty membership, which `HostWatch` uses for a replica that does not take part in its shard. */
-export const NO_MEMBERS = emptyMembership();
+export const EMPTY_MEMBERSHIP = emptyMembership();
 
 /** The part of a replica that `HostWatch` needs to monitor hosts on its behalf while it is quiesced. */
 export interface WatchedReplica extends ReplicaKey {
@@ -40,7 +40,7 @@ export interface QuiescedPeriod {
 
 /** The state that `HostWatch` keeps for one replica. */
 export class HostWatchState {
-  membership: Membership = NO_MEMBERS;
+  membership: Membership = EMPTY_MEMBERSHIP;
   /** True if the configuration of the replica allows quiescence. */
   wants = false;
   /** Members to which this leader sent Quiesce when it last quiesced. */

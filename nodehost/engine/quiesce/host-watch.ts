@@ -17,10 +17,10 @@ import { type Membership, membersOf, targetOf } from "../../../shared/types/memb
 import type { MemberHostLiveness, PeerStatus, RaftStatus } from "../../raft/types.js";
 import type { Hello, Transport } from "../../transport/port.js";
 import {
+  EMPTY_MEMBERSHIP,
   HostTable,
   type KnownHost,
   type MemberTarget,
-  NO_MEMBERS,
   type QuiescedPeriod,
   type WatchedReplica,
 } from "./host-table.js";
@@ -111,7 +111,7 @@ export class HostWatch {
    */
   track(replica: WatchedReplica): void {
     const { watched, serving } = replica;
-    const membership = serving ? replica.raft.membership : NO_MEMBERS;
+    const membership = serving ? replica.raft.membership : EMPTY_MEMBERSHIP;
     if (membership !== watched.membership || replica.config.quiesce !== watched.wants) this.#link(replica, membership);
     const rests = serving && replica.raft.quiesced;
     if (rests && watched.rest === undefined) this.#settle(replica);

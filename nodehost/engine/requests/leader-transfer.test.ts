@@ -1,11 +1,11 @@
-/** PendingTransfers, the choice of a transfer target, and SlowDisk, which moves leaderships away from a slow disk. */
+/** PendingTransfers, the choice of a transfer target, and SlowDiskMonitor, which moves leaderships away from a slow disk. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { PeerStatus, RaftStatus, TransferRefusal } from "../../raft/types.js";
-import { SlowDisk, type SlowDiskReplica } from "../slow-disk.js";
+import { SlowDiskMonitor, type SlowDiskReplica } from "../slow-disk.js";
 import { bestTransferTarget, PendingTransfers } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 
@@ -80,7 +80,7 @@ const AHEAD = 5_001;
 
 /** Calls `check` once per tick while the append gets older, until it is `ageMs` old. */
 function ageTo(
-  disk: SlowDisk,
+  disk: SlowDiskMonitor,
   clock: { ageMs: number },
   led: readonly SlowDiskReplica[],
   ageMs: number,
@@ -93,9 +93,9 @@ function ageTo(
   return concerned;
 }
 
-function slowDisk(led: readonly SlowDiskReplica[]): { disk: SlowDisk; clock: { ageMs: number } } {
+function slowDisk(led: readonly SlowDiskReplica[]): { disk: SlowDiskMonitor; clock: { ageMs: number } } {
   const clock = { ageMs: 0 };
-  const disk = new SlowDisk({ rttMs: T / 10, logger, appendAgeMs: () => clock.ageMs });
+  const disk = new SlowDiskMonitor({ rttMs: T / 10, logger, appendAgeMs: () => clock.ageMs });
   for (const replica of led) disk.expect(replica);
   return { disk, clock };
 }

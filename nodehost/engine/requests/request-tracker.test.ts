@@ -8,7 +8,7 @@ import { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
 import { FlushCost } from "../common/flush-cost.js";
 import { latencyMeters } from "../common/request-latency.js";
-import { NO_REQUESTS, RequestTracker } from "./request-tracker.js";
+import { INITIAL_REQUEST_COUNTS, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
 
 test("a lease that ends during a turn answers no read in the rest of that turn", () => {
@@ -22,7 +22,7 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
   const tracker = new RequestTracker(
     { ...replica, raft, waiting: "" },
     { ...host, env, latency: latencyMeters(noMetrics), wal: { flushCost: new FlushCost() } },
-    NO_REQUESTS,
+    INITIAL_REQUEST_COUNTS,
     new OverloadMeter(env.now),
   );
   const turnMs = net.nowMs;

@@ -38,7 +38,7 @@ import { WaitingProposals } from "./waiting-proposals.js";
 const CHECKS_PER_ELECTION_TIMEOUT = 10;
 
 /** The part of a replica that its `RequestTracker` needs. */
-export interface RequestOwner {
+export interface RequestTrackerReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly config: Pick<FullReplicaConfig, "entryCompression">;
@@ -71,7 +71,7 @@ export interface RequestCounts {
 }
 
 /** The counters of a replica that has not had any request yet. */
-export const NO_REQUESTS: RequestCounts = {
+export const INITIAL_REQUEST_COUNTS: RequestCounts = {
   nextSequence: 1,
   droppedProposals: 0,
   droppedReads: 0,
@@ -101,7 +101,7 @@ export class RequestTracker implements RequestCounts {
   readonly window: LogAdmissionWindow;
   droppedProposals: number;
   droppedReads: number;
-  readonly #owner: RequestOwner;
+  readonly #owner: RequestTrackerReplica;
   readonly #ports: TrackerPorts;
   readonly #meter: OverloadMeter;
   readonly #probe: LatencyProbe;
@@ -116,7 +116,7 @@ export class RequestTracker implements RequestCounts {
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
   #nextCheckMs: TimeMs = 0;
 
-  constructor(owner: RequestOwner, ports: TrackerPorts, counts: RequestCounts, meter: OverloadMeter) {
+  constructor(owner: RequestTrackerReplica, ports: TrackerPorts, counts: RequestCounts, meter: OverloadMeter) {
     const { nextSequence } = counts;
     this.#owner = owner;
     this.#ports = ports;

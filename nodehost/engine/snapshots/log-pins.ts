@@ -23,7 +23,7 @@ interface Pin {
 }
 
 /** What `LogPins` needs from the replica that sends the snapshots. */
-export interface PinOwner {
+export interface LogPinsPorts {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
   electionTimeoutMs(): number;
@@ -33,10 +33,10 @@ export interface PinOwner {
 
 /** Tracks, for each receiver of a snapshot, the index after which compaction must keep the log's entries. */
 export class LogPins {
-  readonly #owner: PinOwner;
+  readonly #owner: LogPinsPorts;
   readonly #pins = new Map<ReplicaId, Pin>();
 
-  constructor(owner: PinOwner) {
+  constructor(owner: LogPinsPorts) {
     this.#owner = owner;
   }
 

@@ -26,7 +26,7 @@ import { LogPins } from "./log-pins.js";
 const NO_ROOM_TIMEOUTS_MAX = 8;
 
 /** The part of a replica that its snapshots need. */
-export interface SnapshotOwner extends ReplicaKey {
+export interface SnapshottingReplica extends ReplicaKey {
   readonly config: FullReplicaConfig;
   readonly raft: RaftCore;
   readonly rsm: ReplicaStateMachine;
@@ -68,7 +68,7 @@ export interface OutboxHooks {
 
 export class SnapshotOutbox {
   readonly pins: LogPins;
-  readonly #replica: SnapshotOwner;
+  readonly #replica: SnapshottingReplica;
   readonly #ports: ReplicaPorts;
   readonly #signal: AbortSignal;
   readonly #damaged: (meta: SnapshotMeta, why: string) => void;
@@ -76,7 +76,7 @@ export class SnapshotOutbox {
   readonly #sending = new Map<ReplicaId, Sending>();
   readonly #backoffs = new Map<ReplicaId, Backoff>();
 
-  constructor(replica: SnapshotOwner, ports: ReplicaPorts, hooks: OutboxHooks) {
+  constructor(replica: SnapshottingReplica, ports: ReplicaPorts, hooks: OutboxHooks) {
     this.#replica = replica;
     this.#ports = ports;
     this.#signal = hooks.signal;

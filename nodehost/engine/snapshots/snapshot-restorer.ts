@@ -5,21 +5,21 @@
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 
-/** The callbacks through which a `Restorer` reports the result of restoring a snapshot. */
-export interface RestoreOwner {
+/** The callbacks through which a `SnapshotRestorer` reports the result of restoring a snapshot. */
+export interface SnapshotRestoreListener {
   /** The state machine has the state of `meta`. Not called if a newer snapshot is waiting. */
   onRestored(meta: SnapshotMeta): void;
   onFailed(error: unknown): void;
 }
 
 /** Restores the snapshots that a replica receives into its state machine, one at a time. */
-export class Restorer {
+export class SnapshotRestorer {
   readonly #rsm: ReplicaStateMachine;
-  readonly #owner: RestoreOwner;
+  readonly #owner: SnapshotRestoreListener;
   #busy = false;
   #next: SnapshotMeta | undefined;
 
-  constructor(rsm: ReplicaStateMachine, owner: RestoreOwner) {
+  constructor(rsm: ReplicaStateMachine, owner: SnapshotRestoreListener) {
     this.#rsm = rsm;
     this.#owner = owner;
   }

@@ -16,7 +16,7 @@ import type { SnapshotStream } from "../../rsm/types.js";
 import { isUserSpecified } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { releaseUnusedLogSpace } from "../disk/return-disk.js";
-import { SnapshotOutbox, type SnapshotOwner } from "./snapshot-outbox.js";
+import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */
 export interface SnapshotOptions {
@@ -29,7 +29,7 @@ export interface SnapshotOptions {
 }
 
 export class Snapshotter {
-  readonly #replica: SnapshotOwner;
+  readonly #replica: SnapshottingReplica;
   readonly #ports: ReplicaPorts;
   /** This field and the next are created on demand, because an idle replica needs neither. */
   #cancel: AbortController | undefined;
@@ -57,7 +57,7 @@ export class Snapshotter {
   #syncTimer: TimerHandle | undefined;
   #pruning: Promise<void> | undefined;
 
-  constructor(replica: SnapshotOwner, ports: ReplicaPorts, newest: SnapshotMeta | undefined) {
+  constructor(replica: SnapshottingReplica, ports: ReplicaPorts, newest: SnapshotMeta | undefined) {
     this.#replica = replica;
     this.#ports = ports;
     this.#newest = newest;

@@ -8,7 +8,7 @@ import { decodeIndexValue, NUMBER_CHARS, readNumber } from "../../../shared/obje
 import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
 import { CHANGES } from "../state/change-log.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
-import { ASKS, HELD_OBJECTS, IMPORTS, objectKeyIn } from "../state/import-rows.js";
+import { ASKS, HELD_OBJECTS, IMPORTS, objectKeyOfRowKey } from "../state/import-rows.js";
 import type { IndexSet } from "../state/index-sets.js";
 import { readRefs } from "../state/stored-object.js";
 import { HELD_TIMERS, TIMERS } from "../state/timer-rows.js";
@@ -87,7 +87,7 @@ export class ChildRowFilter {
         return this.#keepsEntry(key);
       case HELD_OBJECTS:
       case IMPORTS:
-        return this.#has(slotOf(objectKeyIn(key)));
+        return this.#has(slotOf(objectKeyOfRowKey(key)));
       // Rows that an import has uploaded ahead do not name their object, so both children get them. The child without
       // the object later discards them as abandoned.
       case "staged":

@@ -21,10 +21,10 @@ import {
 } from "../../../shared/objects/value.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import { indexValueOf, stateOf } from "../run/application.js";
-import { isUnwantedResult, stateTooLargeReason } from "../run/command-batch.js";
+import { isDiscardableResult, stateTooLargeReason } from "../run/command-batch.js";
 import { declarationOf } from "../run/declarations.js";
 import { detailsOf, reasonOf } from "../run/failures.js";
-import { newerObjectReason, newerTaskReason } from "../run/gate.js";
+import { objectVersionBlockReason, taskVersionBlockReason } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
 import { hasMigrate, migratedRow } from "../run/row-migration.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
@@ -36,7 +36,7 @@ import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-s
 import { type FindingCause, Findings, type Problem, type StoredItemRef } from "./findings.js";
 
 /** Identifies the collection, and its object, to which a stored row belongs. */
-export interface RowOwner extends Pick<StoredItemRef, "type" | "key" | "name"> {
+export interface StoredCollectionRef extends Pick<StoredItemRef, "type" | "key" | "name"> {
   /** The version that applies to rows which store none. */
   readonly baseVersion: number;
 }
@@ -115,7 +115,7 @@ export class DataChecks {
   }
 
   #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): StateContainer | undefined {
-    const newer = newerObjectReason("command", stored, definition);
+    const newer = objectVersionBlockReason("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
     if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
     this.migrated.objects += 1;
@@ -166,7 +166,7 @@ export class DataChecks {
     this.findings.add(place, { cause, isWarning: true, error: REMEDIES[cause] });
   }
 
-  row({ type, key, name, baseVersion }: RowOwner, item: RowKey, row: string): void {
+  row({ type, key, name, baseVersion }: StoredCollectionRef, item: RowKey, row: string): void {
     const place: StoredItemRef = { kind: "row", type, key, name, item };
     this.checked.rows += 1;
     const definition = this.#definitions.get(type);
@@ -197,14 +197,14 @@ export class DataChecks {
     if (task.kind === TaskKind.Expiry) return;
     const place = placeOf(task);
     const definition = this.#definitions.get(task.type);
-    const newer = newerTaskReason({ definitions: this.#definitions }, task, undefined);
+    const newer = taskVersionBlockReason({ definitions: this.#definitions }, task, undefined);
     if (newer !== undefined) this.findings.add(place, { cause: "newer", error: newer });
     else if (task.kind === TaskKind.Effect) this.#effect(place, task, definition);
     else {
       const methods = this.#methods.get(task.type);
       const method = (task.kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
       if (method !== undefined) this.#try(place, "arguments", () => argumentsOf(task, method));
-      else if (!isUnwantedResult(task, definition)) this.#missing(place, qualifiedMethodName(task));
+      else if (!isDiscardableResult(task, definition)) this.#missing(place, qualifiedMethodName(task));
     }
     if (task.kind === TaskKind.Ask) this.#reply(task);
   }

@@ -13,8 +13,8 @@ import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.
 import {
   type ImportId,
   type ImportMode,
+  type ImportPageResult,
   type ImportState,
-  type PageResult,
   RecordResult,
 } from "../../../shared/objects/imports.js";
 import {
@@ -25,9 +25,9 @@ import {
 } from "../../../shared/objects/operations.js";
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { isConditional } from "../../../shared/objects/revision.js";
+import { hasIfRevision } from "../../../shared/objects/revision.js";
 import {
-  checkTree,
+  checkStateRoot,
   decodeValue,
   EXACT,
   encodeValue,
@@ -40,7 +40,7 @@ import {
 import { FEATURES, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Application, failure, newerIndexesReason, stateOf } from "../run/application.js";
+import { type Application, failure, indexVersionBlockReason, stateOf } from "../run/application.js";
 import { checkAlarmTime } from "../run/context.js";
 import { declarationOf } from "../run/declarations.js";
 import { checkStillRuns } from "../run/gate.js";
@@ -122,7 +122,7 @@ export async function releaseObjects(
 export async function checkRecords(page: ImportPage, request: Request): Promise<true | undefined> {
   await demandLevelFor(page, request);
   for (const record of page.records) outcomeOf(request, record, page.replace);
-  return page.records.some(isConditional) || undefined;
+  return page.records.some(hasIfRevision) || undefined;
 }
 
 async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
@@ -131,21 +131,21 @@ async function demandLevelFor({ records, mode }: ImportPage, { replica, options 
   // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
   if (shardSupports(replica.level(), "exactValues") || records.some(hasParts))
     await ensureFeatureLevel(replica, options);
-  if (records.some(isConditional)) {
+  if (records.some(hasIfRevision)) {
     if (!shardSupports(replica.machine.level, "ifRevision"))
       throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
     if (records.length > 1) throw invalid("a record with ifRevision must be the only one of its page");
   }
 }
 
-export async function importRecords(page: ImportPage, request: Request): Promise<PageResult> {
+export async function importRecords(page: ImportPage, request: Request): Promise<ImportPageResult> {
   const { replica, machine, options } = request;
   const { records, replace, mode } = page;
   await demandLevelFor(page, request);
   // Revisions and rules must be read at the same moment, so do not await between these two lines.
   const outcomes = records.map((record) => outcomeOf(request, record, replace));
   const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
-  const result = await importPage(outcomes, rules, request, records.some(isConditional));
+  const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
   // Discard the staged rows of objects that were skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
   if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
@@ -159,7 +159,7 @@ function ruleOf(
   mode: ImportMode,
 ): ImportRule {
   // A record with `ifRevision` corrects an object that is in use, so its timers must keep running.
-  if (isConditional(record)) return { keepsWork: mode.keepWork, timerCount: countTimers(replica.machine, outcome) };
+  if (hasIfRevision(record)) return { keepsWork: mode.keepWork, timerCount: countTimers(replica.machine, outcome) };
   const missingPages = checkWholeNumber(record?.missingPages ?? 0, "missingPages");
   const { alarmMs, taskChanges = [] } = outcome;
   const isHeld = (dueMs: unknown): boolean =>
@@ -171,7 +171,7 @@ function ruleOf(
 }
 
 /**
- * Commits one page, and resolves to a `PageResult`. With a call id, the entry also stores an answer, so that a retried
+ * Commits one page, and resolves to a `ImportPageResult`. With a call id, the entry also stores an answer, so that a retried
  * page overwrites nothing. A retry that overtakes the first attempt is harmless, because each outcome checks its
  * object's revision.
  */
@@ -292,7 +292,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
     );
   }
   const given = rest["exact"] ?? state;
-  const value = checkTree(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
+  const value = checkStateRoot(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
   const encoding = supportsExactValues(machine.level) ? EXACT : PORTABLE;
   const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {
@@ -337,7 +337,7 @@ function dataOf(
 ): DataChanges | undefined {
   if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
-  const refusal = newerIndexesReason(machine, definition);
+  const refusal = indexVersionBlockReason(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
   const collections = importedCollections(definition, machine.level, record["collections"]);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;

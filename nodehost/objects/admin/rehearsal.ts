@@ -18,7 +18,7 @@ import { EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import { readTask } from "../state/task-store.js";
 import { readTimer, TIMERS } from "../state/timer-rows.js";
 import { readSnapshotSections } from "./backup.js";
-import { DataChecks, type RowOwner } from "./data-checks.js";
+import { DataChecks, type StoredCollectionRef } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
 /** The memory budget for the objects that one pass remembers, and the memory of each besides its strings. */
@@ -55,7 +55,7 @@ export interface RehearsalOptions {
 
 /** The objects whose rows and timers one pass reads. */
 class Owners {
-  readonly collections = new Map<number, RowOwner>();
+  readonly collections = new Map<number, StoredCollectionRef>();
   readonly incarnations = new Set<number>();
   /** Position of the first object that did not fit; undefined while all did. */
   next: number | undefined;

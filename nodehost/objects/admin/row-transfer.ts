@@ -9,7 +9,7 @@ import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
-import { isPartName, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { isValidDefinitionPartName, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type CollectionSizes,
   type EncodedCollection,
@@ -19,7 +19,7 @@ import {
   sizeOfRow,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, describeWithoutContent, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
-import { checkLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { checkStorableAtLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
 import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
@@ -165,7 +165,7 @@ function stagedId(id: unknown): string {
 function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown, isRetired: unknown): string {
   if (typeof name !== "string")
     throw invalid(`the name of a collection of ${type} is ${describeWithoutContent(name)}, expected a string`);
-  if (Object.hasOwn(collections, name) || (isRetired === true && isPartName(name))) return name;
+  if (Object.hasOwn(collections, name) || (isRetired === true && isValidDefinitionPartName(name))) return name;
   const names = Object.keys(collections).join(" or ") || "none";
   throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
 }
@@ -186,7 +186,7 @@ function changesOf(definition: ObjectDefinition, rows: unknown, name: string, le
     const [key, value, version] = Array.isArray(row) ? row : [];
     if (!(value instanceof Uint8Array) || decodeValue(value) === undefined)
       throw invalid(`a row of ${name} has no value`);
-    checkLevel(value, `a row of ${name}`, level);
+    checkStorableAtLevel(value, `a row of ${name}`, level);
     const text = latin1Of(value);
     const stored = version === undefined ? text : withVersion(text, checkedVersion(definition, version, name, level));
     if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), stored];

@@ -11,7 +11,7 @@ import {
   EFFECT_COUNT_KEY,
   type EncodedRecord,
   EXPORT_PAGE_LIMITS,
-  type ExportPage,
+  type ExportPageRequest,
   type FailingTask,
   type ObjectShardStatus,
   OPERATIONS,
@@ -41,7 +41,7 @@ import { awaitsVersion, isStopped, type Task } from "../state/task-store.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { handleInheritedAttempts } from "../tasks/inherited-attempts.js";
-import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
+import { aheadMs, CLOCK_AHEAD_WARNING_MS } from "../tasks/shard-clock.js";
 import { readChanges, setChangeLog } from "./feed.js";
 import {
   checkRecords,
@@ -132,7 +132,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     run(_, { replica, delays }) {
       const ahead = aheadMs(replica);
       const first = [...delays()].slice(0, FAILING_MAX);
-      return { ...statusOf(replica), delays: first, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
+      return { ...statusOf(replica), delays: first, ...(ahead > CLOCK_AHEAD_WARNING_MS && { aheadMs: ahead }) };
     },
   },
   keys: {
@@ -345,7 +345,7 @@ const EXPORT_PAGE_MS = 500;
  * Reads one page of an export. It yields between records, so commands may run between two records, as they do between
  * two pages.
  */
-async function pageOf(page: ExportPage, { machine, replica }: Request): Promise<EncodedRecord[]> {
+async function pageOf(page: ExportPageRequest, { machine, replica }: Request): Promise<EncodedRecord[]> {
   const { type, after, exact, withStamps = false } = page;
   const hasRevisions =
     page.withRevisions === true && shardSupports(Math.max(machine.level, replica.level()), "ifRevision");

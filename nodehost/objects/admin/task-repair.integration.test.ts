@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
-import type { TaskRepair } from "../../../shared/objects/operations.js";
+import type { TaskRepairRequest } from "../../../shared/objects/operations.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
@@ -26,9 +26,13 @@ function open() {
   });
   const shards = new ObjectShards([Job]);
   /** Returns the numbers of tasks and objects. */
-  const repairTasks = async (order: Omit<TaskRepair, "dryRun">, dryRun = false, pauseMs = 50): Promise<number[]> => {
+  const repairTasks = async (
+    order: Omit<TaskRepairRequest, "dryRun">,
+    dryRun = false,
+    pauseMs = 50,
+  ): Promise<number[]> => {
     let [tasks, objects] = [0, 0];
-    let from: TaskRepair["from"];
+    let from: TaskRepairRequest["from"];
     do {
       const page = await shards.operate(1, "amend", { ...order, dryRun, from });
       [tasks, objects, from] = [tasks + page.tasks, objects + page.objects, page.next];

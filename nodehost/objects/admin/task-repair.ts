@@ -3,7 +3,7 @@
  * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
  */
 
-import type { RepairedPage, TaskRepair, TaskSelection } from "../../../shared/objects/operations.js";
+import type { TaskRepairPage, TaskRepairRequest, TaskSelection } from "../../../shared/objects/operations.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { repairEntry } from "../state/entry.js";
 import { forgetGivenUpEntry, type GivenUpEffect } from "../state/given-up.js";
@@ -16,7 +16,11 @@ const PAGE_OBJECTS = 1_000;
 const ROUNDS_MAX = 20;
 
 /** Runs one page of an operator's request to retry or drop tasks, or to remove objects. */
-export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<RepairedPage> {
+export async function repairTasks(
+  replica: ReplicaPort,
+  order: TaskRepairRequest,
+  timeoutMs?: number,
+): Promise<TaskRepairPage> {
   const { machine } = replica;
   if (order.action === "dropGivenUp")
     return { tasks: await forget(replica, order, timeoutMs), objects: 0, next: undefined };
@@ -51,7 +55,7 @@ export function selectGivenUpEffects(
 }
 
 /** Removes given-up effects from their list, and returns their number. All those of a shard fit into one entry. */
-async function forget(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
+async function forget(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   const effects = selectGivenUpEffects(replica, order);
   if (effects.length > 0 && !order.dryRun) await commit(replica, forgetGivenUpEntry(effects), timeoutMs);
   return effects.length;
@@ -61,7 +65,7 @@ async function forget(replica: ReplicaPort, order: TaskRepair, timeoutMs?: numbe
  * Drops the tasks that the pages have missed. A task gets a new id whenever it fails, so the pages miss those that have
  * failed since the request began.
  */
-async function dropRenumbered(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
+async function dropRenumbered(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   // A plain drop spares the tasks that fail for the first time.
   const failuresMin = order.action === "drop" ? 2 : 1;
   const lastId = order.from?.lastId ?? 0;
@@ -74,7 +78,7 @@ async function dropRenumbered(replica: ReplicaPort, order: TaskRepair, timeoutMs
   return count;
 }
 
-function pageOf({ machine }: ReplicaPort, order: TaskRepair, isWanted: (task: Task) => boolean): Task[] {
+function pageOf({ machine }: ReplicaPort, order: TaskRepairRequest, isWanted: (task: Task) => boolean): Task[] {
   const tasks: Task[] = [];
   for (const task of machine.tasks.all.values()) {
     if (tasks.length === PAGE_TASKS) break;
@@ -89,7 +93,7 @@ function pageOf({ machine }: ReplicaPort, order: TaskRepair, isWanted: (task: Ta
  */
 async function change(
   replica: ReplicaPort,
-  { action, type = "" }: TaskRepair,
+  { action, type = "" }: TaskRepairRequest,
   { tasks, keys }: { readonly tasks: readonly Task[]; readonly keys: readonly string[] },
   timeoutMs?: number,
 ): Promise<number> {
@@ -112,7 +116,7 @@ export function matchesTaskName(task: Task, name: string | undefined): boolean {
   );
 }
 
-function isSelected(task: Task, { action, type, key, name }: TaskRepair): boolean {
+function isSelected(task: Task, { action, type, key, name }: TaskRepairRequest): boolean {
   if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !matchesTaskName(task, name)) return false;
   // Do not retry an effect whose next attempt is already running, because that would abort the attempt.
   if (action === "retry" && isEffect(task) && task.runner !== 0) return false;

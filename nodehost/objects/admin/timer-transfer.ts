@@ -11,12 +11,12 @@ import {
   sizeOfTimer,
   type TimerPage,
 } from "../../../shared/objects/operations.js";
-import { checkLevel, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { checkStorableAtLevel, isPlain, type Plain } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { checkTimestamp, timerName } from "../run/context.js";
 import { readTaskError } from "../run/failures.js";
 import type { ShardMachine } from "../state/machine.js";
-import { type Provenance, seedOfOldTimer } from "../state/provenance.js";
+import { legacyTimerSeed, type Provenance } from "../state/provenance.js";
 import { baseVersionOf, type StoredObject } from "../state/stored-object.js";
 import { ALARM, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
@@ -106,7 +106,7 @@ export function importedAlarmProvenance(
   timeMs: number,
 ): Provenance | undefined {
   const given = { version: wakeVersion, seed: wakeSeed };
-  return importedProvenance(object, given, seedOfOldTimer(ALARM, timeMs), `the alarm of ${object.definition.name}`);
+  return importedProvenance(object, given, legacyTimerSeed(ALARM, timeMs), `the alarm of ${object.definition.name}`);
 }
 
 function importedProvenance(object: Imported, given: Plain, oldSeed: string, what: string): Provenance | undefined {
@@ -128,7 +128,7 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
     const provenance = importedProvenance(
       object,
       { version, seed },
-      seedOfOldTimer(label, dueMs),
+      legacyTimerSeed(label, dueMs),
       `a timer of ${type}`,
     );
     // Accept an unknown command if a newer version stored the timer, as in the export of a keyspace that was rolled
@@ -141,7 +141,7 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
     if (!(args instanceof Uint8Array) || args.length > LIMITS.objectCallBytesMax) {
       throw invalid(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
     }
-    checkLevel(args, `the arguments of a timer of ${type}`, level);
+    checkStorableAtLevel(args, `the arguments of a timer of ${type}`, level);
     return { kind: TaskKind.Timer, label, dueMs, name: command, args, provenance };
   });
 }

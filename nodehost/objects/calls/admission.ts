@@ -5,12 +5,12 @@ import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
-import type { PageRequest } from "../../../shared/objects/follow.js";
+import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
 import { encodeValue, type StateContainer } from "../../../shared/objects/value.js";
 import { type Application, AuthorizeFailure, stateOf } from "../run/application.js";
 import type { MethodCall } from "../run/executor.js";
-import { checkNotTooNew, newerObjectReason } from "../run/gate.js";
+import { checkNotTooNew, objectVersionBlockReason } from "../run/gate.js";
 import { type Method, type MethodTarget, publicNames } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
@@ -99,7 +99,7 @@ export class Admission {
   /**
    * Prepares a read for `follow`. Throws if the caller may not follow the collection, regardless of the object's state.
    */
-  admitReader(followed: PageRequest, call: Call): FollowRead {
+  admitReader(followed: FollowPageRequest, call: Call): FollowRead {
     const definition = this.definition(followed.type);
     if (call.needsAuthorize === true) demandAuthorize(definition);
     return new FollowRead({ rights: this.#rights, application: this.#application }, definition, followed, call);
@@ -131,7 +131,7 @@ export class Admission {
     const { machine } = this.#replica;
     const stored = machine.find(call.type, call.key);
     // In both cases the executor settles the call without calling `authorize`.
-    if (this.#wasAnswered(call) || newerObjectReason("command", stored, method.definition) !== undefined) return;
+    if (this.#wasAnswered(call) || objectVersionBlockReason("command", stored, method.definition) !== undefined) return;
     this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
   }
 

@@ -3,10 +3,15 @@
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { detailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
-import { LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
+import { FOLLOW_LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { FindRequest, FoundIndexEntry, FoundPage } from "../../../shared/objects/find.js";
-import type { CollectionTail, FollowedCollection, FollowedPage, PageRequest } from "../../../shared/objects/follow.js";
+import type {
+  CollectionTail,
+  FollowedCollection,
+  FollowedPage,
+  FollowPageRequest,
+} from "../../../shared/objects/follow.js";
 import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
@@ -88,13 +93,13 @@ function keyBeforeLast(
   const integers = (keys: readonly string[]) => keys.map(decodeRowKey).filter(Number.isInteger);
   const read = count === 0 ? [] : data.rowKeys(id, range, count);
   let keys = integers(read);
-  if (keys.length < read.length) keys = integers(data.rowKeys(id, range, count + LAST_ROWS_MAX)).slice(0, count);
+  if (keys.length < read.length) keys = integers(data.rowKeys(id, range, count + FOLLOW_LAST_ROWS_MAX)).slice(0, count);
   return Number(keys.at(-1) ?? last + 1) - 1;
 }
 
 export function readFollowPage(
   machine: ShardMachine,
-  followed: PageRequest,
+  followed: FollowPageRequest,
   application: Application,
   isTimeUp: () => boolean,
 ): FollowedPage {

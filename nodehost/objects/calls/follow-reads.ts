@@ -13,8 +13,8 @@ import {
   type CollectionTail,
   type FollowedCollection,
   type FollowedPage,
+  type FollowPageRequest,
   PAGE_READERS_MAX,
-  type PageRequest,
   type UsersByStamp,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
@@ -31,7 +31,7 @@ export class FollowRead {
   readonly #rights: ObjectAuthorizer;
   readonly #application: Application;
   readonly #definition: ObjectDefinition;
-  readonly #request: PageRequest;
+  readonly #request: FollowPageRequest;
   readonly #question: AuthorizeArgs;
   readonly #isFromGateway: boolean;
   readonly #isAdmitted: boolean;
@@ -42,7 +42,7 @@ export class FollowRead {
   constructor(
     { rights, application }: { rights: ObjectAuthorizer; application: Application },
     definition: ObjectDefinition,
-    request: PageRequest,
+    request: FollowPageRequest,
     { caller, needsAuthorize }: Sender,
   ) {
     checkFollowable(definition, request.collection);

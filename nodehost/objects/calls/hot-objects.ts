@@ -16,7 +16,7 @@ const HOT_MS = 50;
  * Queries that take less time than this are not counted. That keeps them fast, and bounds the number of objects per
  * period.
  */
-export const COUNTED_MS_MIN = 0.2;
+export const COUNTED_QUERY_MS_MIN = 0.2;
 
 export class HotObjects {
   readonly #spentMs = new Map<string, number>();

@@ -10,7 +10,7 @@ import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FindRequest } from "../../../shared/objects/find.js";
-import type { PageRequest } from "../../../shared/objects/follow.js";
+import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import { OPERATIONS } from "../../../shared/objects/operations.js";
 import {
   isOperationCall,
@@ -47,7 +47,7 @@ import { AnswerKind, resultOf } from "../state/outcome.js";
 import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
 import { type Admission, type AdmittedCall, type Call, NO_ARGUMENTS } from "./admission.js";
 import { keyPage, type OmitKeyPredicate, readFindPage, unknownMemberError } from "./data-reads.js";
-import { COUNTED_MS_MIN, HotObjects } from "./hot-objects.js";
+import { COUNTED_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
 import type { SplitCalls } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
@@ -143,7 +143,7 @@ export class Reads {
     const endMs = env.now();
     counters.count(method, call.key, answer.kind, endMs - arrivedMs);
     if (answer.kind === AnswerKind.Failed) application.failures.remember(shardId, call, answer, subject.now);
-    if (endMs - startMs >= COUNTED_MS_MIN) {
+    if (endMs - startMs >= COUNTED_QUERY_MS_MIN) {
       this.hot ??= { objects: new HotObjects(), queue: new ShardQueue(this.#parts.slices, shardId) };
       this.hot.objects.charge(call, endMs - startMs, endMs);
     }
@@ -229,7 +229,7 @@ export class Reads {
     return this.read("query", options, answer, object);
   }
 
-  follow(followed: PageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
+  follow(followed: FollowPageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
     const read = this.#parts.admission.admitReader(followed, call);
     const page = (machine: ShardMachine): ObjectAnswer => {
       return { value: encodeValue(read.page(machine, this.#pageTimer()), "follow"), index: machine.index };
@@ -269,7 +269,7 @@ export class Reads {
   }
 
   /** Watches the last key of a collection, so that `follow` learns of new rows. */
-  #watchEnd(followed: PageRequest, call: Call, options: ObjectWatchOptions): Values {
+  #watchEnd(followed: FollowPageRequest, call: Call, options: ObjectWatchOptions): Values {
     const read = this.#perDefinition(followed.type, () => this.#parts.admission.admitReader(followed, call));
     const tail = (machine: ShardMachine) => encodeValue(read().tail(machine), "follow");
     return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));

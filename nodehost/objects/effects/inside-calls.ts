@@ -9,7 +9,7 @@
  */
 
 import { OptionCheck } from "../../../shared/access/option-check.js";
-import { CallIds } from "../../../shared/client/objects/call-ids.js";
+import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { checkObjectOptions, type ObjectOptions } from "../../../shared/client/objects/object-options.js";
 import { pause } from "../../../shared/env/env.js";
@@ -57,7 +57,7 @@ export class EffectObjectCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
   readonly #check = new OptionCheck("object() of an effect");
-  #ids: CallIds | undefined;
+  #ids: CallIdAllocator | undefined;
 
   constructor(replica: ReplicaPort, local: Local) {
     this.#replica = replica;
@@ -117,7 +117,7 @@ export class EffectObjectCalls {
     const { type, key, name, args } = operationCall(shardId, "inside", message);
     const send = (id: CallId): Promise<ObjectAnswer> =>
       this.#send({ shardId, type, key, name, args, id }, endMs, limit.signal);
-    this.#ids ??= new CallIds(
+    this.#ids ??= new CallIdAllocator(
       () => shardTime(this.#replica),
       () => env.now(),
     );

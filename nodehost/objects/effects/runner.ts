@@ -27,7 +27,7 @@ import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectHost } from "../run/effect-host.js";
 import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-host.js";
 import { readTaskError } from "../run/failures.js";
-import { newerTaskReason, verdictOf } from "../run/gate.js";
+import { taskVersionBlockReason, verdictOf } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { commit, frozenError, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { backoffOf, pauseMs, retryAfterDueMs } from "../run/retry-delays.js";
@@ -493,7 +493,7 @@ export class EffectRunner {
   #claim(task: EffectTask): void {
     const effect = this.#effectOf(task);
     const { attempts, uncounted = 0 } = task;
-    const newer = newerTaskReason(this.#replica.machine, task, undefined);
+    const newer = taskVersionBlockReason(this.#replica.machine, task, undefined);
     if (newer !== undefined) {
       const error = this.#parts.application.failures.textOfTask(failure(newer), shardTime(this.#replica));
       this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_VERSION_MS, error } });
@@ -574,7 +574,7 @@ export class EffectRunner {
     // If the effect waits for a newer version, do not apply this host's attempt limit: that version may have another
     // one.
     const effect =
-      newerTaskReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
+      taskVersionBlockReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
     const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};
     const counted = attempt - (task.uncounted ?? 0);
     if (counted >= attempts) {

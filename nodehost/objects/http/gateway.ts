@@ -9,7 +9,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AuthorizedRequest, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
-import { CallIds } from "../../../shared/client/objects/call-ids.js";
+import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
@@ -93,7 +93,7 @@ class Gateway {
   readonly #guard: Guard | undefined;
   readonly #timeoutMs: number;
   readonly #peers: HostPeers;
-  readonly #ids: CallIds;
+  readonly #ids: CallIdAllocator;
   readonly #waiting: WaitingConnections;
   readonly #open: OpenCalls;
   readonly #hangUps: CallerTimeoutEstimator;
@@ -106,7 +106,7 @@ class Gateway {
     this.#guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env: this.#env });
     this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#peers = new HostPeers(host);
-    this.#ids = new CallIds(() => host.time());
+    this.#ids = new CallIdAllocator(() => host.time());
     this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
     this.#open = new OpenCalls(host.slicer.calls.meter);
     this.#hangUps = new CallerTimeoutEstimator(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);

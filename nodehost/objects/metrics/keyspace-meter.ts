@@ -18,7 +18,7 @@ import {
 } from "../../../shared/types/object-reports.js";
 import { emptyTimedRuns, type MethodRunCounts, type TimedRuns } from "../run/method-counters.js";
 import { taskDisplayName } from "../state/task.js";
-import { NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
+import { CLOCK_AHEAD_WARNING_MS } from "../tasks/shard-clock.js";
 import type { ObjectShardStats } from "./shard-figures.js";
 
 /** The part of a replica that the meter reads. */
@@ -175,7 +175,7 @@ export class KeyspaceMeter {
           }),
           waitingMs: waitingMs.value,
           waitingShardId: waitingMs.shardId,
-          ...(aheadMs.value > NOTABLE_AHEAD_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
+          ...(aheadMs.value > CLOCK_AHEAD_WARNING_MS && { ahead: { shardId: aheadMs.shardId, ms: aheadMs.value } }),
           ...(newer > 0 && { newer }),
           budget,
           budgetPercent: Math.floor(100 * fullest.value),

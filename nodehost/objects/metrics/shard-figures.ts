@@ -6,7 +6,7 @@ import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudget } from "../../../shared/types/object-reports.js";
 import type { EffectRunner } from "../effects/runner.js";
-import type { WaitList } from "../run/backpressure.js";
+import type { BlockedTasks } from "../run/backpressure.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { sentAtMs } from "../state/outbox.js";
@@ -52,7 +52,7 @@ interface Workers {
   readonly scheduler: Pick<Scheduler, "nextDueMs">;
   readonly courier: Pick<OutboxSender, "fullness">;
   readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
-  readonly waiting: Pick<WaitList, "objects" | "bytes">;
+  readonly waiting: Pick<BlockedTasks, "objects" | "bytes">;
   readonly splitCalls: Pick<ObjectShardStats, "frozenMs">;
 }
 

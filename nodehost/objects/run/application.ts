@@ -24,7 +24,7 @@ import {
   ValueWriter,
 } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
-import { SlowCalls } from "../../../shared/scheduling/slow-calls.js";
+import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
 import { logFieldsOf } from "../../../shared/text/thrown.js";
 import { FEATURE_LEVEL, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
@@ -36,11 +36,11 @@ import type { StoredObject } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
 import {
   contextOf,
+  ENCODER_BYTES_MAX,
   encodeCallValue,
   finalChanges,
   type MethodRun,
   takeBytesWithinLimit,
-  WRITTEN_BYTES_MAX,
   warnOfUnversionedTasks,
 } from "./context.js";
 import { declarationOf } from "./declarations.js";
@@ -56,8 +56,8 @@ import {
   type RunResult,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
-import { checkKeepsRowVersions, migratedRow, type OlderRow } from "./row-migration.js";
-import { RowWarnings, Warnings } from "./warnings.js";
+import { checkRowMigrationSupported, migratedRow, type OlderRow } from "./row-migration.js";
+import { CollectionWarnings, Warnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -110,11 +110,11 @@ export class Application {
   readonly effects: EffectHost;
   readonly random: Env["random"];
   readonly warnings: Warnings;
-  readonly slowCalls: SlowCalls;
+  readonly slowCalls: SlowCallLogger;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
-  readonly #rowWarnings: RowWarnings;
-  readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
+  readonly #rowWarnings: CollectionWarnings;
+  readonly #writer = new ValueWriter(ENCODER_BYTES_MAX);
   /** The run count of each query; -1 once the query was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, Methods>();
@@ -126,10 +126,10 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
-    this.#rowWarnings = new RowWarnings(env.logger, options.checksLateRows === true);
+    this.#rowWarnings = new CollectionWarnings(env.logger, options.checksLateRows === true);
     this.random = env.random;
     this.warnings = new Warnings(env.logger);
-    this.slowCalls = new SlowCalls(env.logger);
+    this.slowCalls = new SlowCallLogger(env.logger);
     this.failures = new Failures(options.hostId ?? "", options.onError);
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
@@ -230,7 +230,7 @@ export class Application {
       else result.changes = finalChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
       if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
-        checkKeepsRowVersions(rows.stored, method.definition);
+        checkRowMigrationSupported(rows.stored, method.definition);
       }
       if (!shardSupports(level, "provenance") && writesState(result)) warnOfUnversionedTasks(running);
       if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
@@ -421,7 +421,7 @@ export function indexValueOf(definition: ObjectDefinition, name: string, state: 
   return value === undefined ? "" : encodeIndexValue(value, what);
 }
 
-function collectionsIn(running: MethodRun, rows: RowDraft, warnings: RowWarnings): object {
+function collectionsIn(running: MethodRun, rows: RowDraft, warnings: CollectionWarnings): object {
   const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -465,7 +465,10 @@ function requireSync(value: unknown, what: string): unknown {
  * Returns an error message if a newer version of the type has built the shard's indexes. This can happen only below
  * feature level 4.
  */
-export function newerIndexesReason({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
+export function indexVersionBlockReason(
+  { data }: ShardMachine,
+  { name, version }: ObjectDefinition,
+): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
   const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;

@@ -81,7 +81,7 @@ export function overloadedTargetReason(
 export type Backpressure = () => string | undefined;
 
 /** The tasks that wait for capacity to send, by object. Only the runner has any. */
-export class WaitList {
+export class BlockedTasks {
   readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: Backpressure }>();
   #bytes = 0;
 

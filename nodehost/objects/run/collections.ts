@@ -28,14 +28,14 @@ import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import { hasMigrate, migratedRow } from "./row-migration.js";
-import type { RowWarnings, UsedCollection } from "./warnings.js";
+import type { CollectionWarnings, UsedCollection } from "./warnings.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 
 /** What a collection needs from the run of the command or query that uses it. */
-export interface CollectionOwner {
+export interface CollectionRunContext {
   readonly method: Method;
-  readonly warnings: RowWarnings;
+  readonly warnings: CollectionWarnings;
   readonly rows: RowDraft;
   readonly draft: Encoding["draft"];
   /** The feature level of the shard. */
@@ -44,7 +44,7 @@ export interface CollectionOwner {
   check(what: string, writes: boolean): void;
 }
 
-export function collectionsOf(definition: ObjectDefinition, owner: CollectionOwner): Record<string, Collection> {
+export function collectionsOf(definition: ObjectDefinition, owner: CollectionRunContext): Record<string, Collection> {
   const collections: Record<string, Collection> = {};
   for (const name of Object.keys(definition.collections ?? {})) collections[name] = new OpenCollection(name, owner);
   return Object.freeze(collections);
@@ -52,11 +52,11 @@ export function collectionsOf(definition: ObjectDefinition, owner: CollectionOwn
 
 class OpenCollection implements Collection {
   readonly #name: string;
-  readonly #owner: CollectionOwner;
+  readonly #owner: CollectionRunContext;
   /** The last key before this run, if `warnings` needs it. */
   readonly #last: number | undefined;
 
-  constructor(name: string, owner: CollectionOwner) {
+  constructor(name: string, owner: CollectionRunContext) {
     this.#name = name;
     this.#owner = owner;
     this.#last = owner.warnings.checksLateRows ? owner.rows.head(name).last : undefined;
@@ -153,7 +153,7 @@ export function outcomeTooLargeMessage(what: string): string {
   return `${what} writes more than ${LIMITS.objectOutcomeBytesMax} bytes: write the rest in a later command`;
 }
 
-function encodeRow(value: unknown, what: string, { draft, level }: CollectionOwner): string {
+function encodeRow(value: unknown, what: string, { draft, level }: CollectionRunContext): string {
   if (value === undefined) throw new Mistake(`${what} is undefined: store null, or delete the row`);
   const writer = new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(what, { exact: true, strict: true, draft }, level);
   const bytes = writer.value(value).finish();

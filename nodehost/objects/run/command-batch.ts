@@ -37,9 +37,9 @@ import {
 import {
   type Application,
   failure,
+  indexVersionBlockReason,
   levelBlockReason,
   NO_ANSWER,
-  newerIndexesReason,
   stateOf,
   unchangedRunResult,
   writesState,
@@ -48,7 +48,7 @@ import { type Backpressure, SenderKind, senderKindOf } from "./backpressure.js";
 import { outcomeTooLargeMessage } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
 import { onlyDeletes } from "./deletions.js";
-import { activityOfTask, conditionBlocks, newerTaskReason } from "./gate.js";
+import { activityOfTask, conditionBlocks, taskVersionBlockReason } from "./gate.js";
 import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
 import type { MethodTarget, RunResult } from "./method.js";
 import { taskPauseMs } from "./retry-delays.js";
@@ -324,7 +324,7 @@ export function runTask(
   untilRoom?: Backpressure,
 ): Answer | Backpressure {
   const { application, courier } = parts;
-  const newer = newerTaskReason(batch.machine, task, batch.stored);
+  const newer = taskVersionBlockReason(batch.machine, task, batch.stored);
   const result = newer === undefined ? runMethod(task, batch, parts) : unchangedRunResult(failure(newer));
   const ofTask = senderKindOf(task, result.sentBytes);
   const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
@@ -358,10 +358,10 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
   const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
   if (method === undefined) {
     return unchangedRunResult(
-      isUnwantedResult(task, definition) ? NO_ANSWER : failure(`the module has no ${qualifiedMethodName(task)}`),
+      isDiscardableResult(task, definition) ? NO_ANSWER : failure(`the module has no ${qualifiedMethodName(task)}`),
     );
   }
-  const reason = crashGuard.blockReason(task) ?? newerIndexesReason(batch.machine, method.definition);
+  const reason = crashGuard.blockReason(task) ?? indexVersionBlockReason(batch.machine, method.definition);
   if (reason !== undefined) return unchangedRunResult(failure(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);
@@ -371,7 +371,7 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
  * True if the task delivers an effect's result that may be discarded without a handler. `done` and `failed` are
  * optional. Also, an effect that the module no longer defines must not fail again once an operator has dropped it.
  */
-export function isUnwantedResult(task: Task, definition: ObjectDefinition | undefined): boolean {
+export function isDiscardableResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;
   return isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectNameOfTask(task));
 }

@@ -33,7 +33,7 @@ const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
  * Encoding stops at this size, before it costs much memory. The changes of a state that is within its limit are
  * smaller.
  */
-export const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
+export const ENCODER_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
 /** The state of one run of a method. */
 export interface MethodRun {
@@ -146,7 +146,7 @@ function remove(running: MethodRun): void {
       `${method.what} calls start and remove(), but a removed object has no effects: remove it in done`,
     );
   }
-  if (!result.removed) running.atRemoval = changesOf(running, new ValueWriter(WRITTEN_BYTES_MAX));
+  if (!result.removed) running.atRemoval = changesOf(running, new ValueWriter(ENCODER_BYTES_MAX));
   result.removed = true;
   draft.remove();
 }
@@ -391,7 +391,7 @@ export function encodeCallValue(
   value: unknown,
   what: string,
   level: number,
-  writer = new ValueWriter(WRITTEN_BYTES_MAX),
+  writer = new ValueWriter(ENCODER_BYTES_MAX),
 ): Uint8Array {
   return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE, level).value(value));
 }

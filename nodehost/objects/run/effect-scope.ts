@@ -11,8 +11,8 @@ import { inEmptyContext } from "../../../shared/patches/empty-context.js";
 import {
   checkProcessGuard,
   type EffectContextStorage,
+  getEffectContextStorage,
   guardProcess,
-  storageOfProcess,
 } from "../../../shared/patches/process-guard.js";
 import type { Effect } from "../state/task.js";
 import { detailsOf } from "./failures.js";
@@ -53,7 +53,7 @@ export class EffectScopes {
   /** Runs code of the effect in a fresh async context. */
   enter<T>(scope: EffectAttemptScope, run: () => T): T {
     const isFirst = this.#storage === undefined;
-    this.#storage ??= storageOfProcess();
+    this.#storage ??= getEffectContextStorage();
     const storage = this.#storage;
     guardProcess(storage);
     if (isFirst) checkProcessGuard();

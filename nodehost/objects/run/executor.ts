@@ -33,7 +33,7 @@ import { type Answer, type AnswerBinding, AnswerKind, encodeEntry, type Outcome,
 import type { StoredObject } from "../state/stored-object.js";
 import { type Envelope, TaskKind, taskDisplayName } from "../state/task.js";
 import { objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
-import { type Application, newerIndexesReason } from "./application.js";
+import { type Application, indexVersionBlockReason } from "./application.js";
 import { type Backpressure, SenderKind } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskRunDeps } from "./command-batch.js";
 import {
@@ -42,7 +42,7 @@ import {
   conditionBlocks,
   expiredWaitMessage,
   type GatedActivity,
-  newerObjectReason,
+  objectVersionBlockReason,
 } from "./gate.js";
 import { heapHint } from "./heap-budgets.js";
 import type { Method, MethodTarget } from "./method.js";
@@ -567,8 +567,8 @@ export class Executor {
       command.method = method;
     }
     const refusal =
-      newerObjectReason("command", stored, command.method.definition) ??
-      newerIndexesReason(machine, command.method.definition);
+      objectVersionBlockReason("command", stored, command.method.definition) ??
+      indexVersionBlockReason(machine, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 

@@ -119,7 +119,7 @@ export function expiredWaitMessage({ type, key }: ObjectName): string {
 }
 
 /** Returns an error message if a newer version of the type has written the object, and that blocks this activity. */
-export function newerObjectReason(
+export function objectVersionBlockReason(
   work: GatedActivity,
   stored: StoredObject | undefined,
   { name, version }: ObjectDefinition,
@@ -140,7 +140,7 @@ export function checkNotTooNew(
   stored: StoredObject | undefined,
   definition: ObjectDefinition,
 ): void {
-  const refusal = newerObjectReason(work, stored, definition);
+  const refusal = objectVersionBlockReason(work, stored, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal, { fields: { reason: "tooNew" } });
 }
 
@@ -151,7 +151,7 @@ export function checkNotTooNew(
  * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. It is
  * not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
  */
-export function newerTaskReason(
+export function taskVersionBlockReason(
   { definitions }: Pick<ShardMachine, "definitions">,
   task: Task,
   stored: StoredObject | undefined,
@@ -160,7 +160,8 @@ export function newerTaskReason(
   const work = activityOfTask(task);
   if (definition === undefined || !conditionBlocks("tooNew", work)) return undefined;
   const version = task.provenance?.version ?? 0;
-  if (version <= definition.version) return isEffect(task) ? undefined : newerObjectReason(work, stored, definition);
+  if (version <= definition.version)
+    return isEffect(task) ? undefined : objectVersionBlockReason(work, stored, definition);
   const what = `version ${version} stored this ${qualifiedMethodName(task)}, and this host has version ${definition.version}`;
   return `${what}: it runs when you deploy version ${version} or later, or use object drop`;
 }
@@ -168,5 +169,5 @@ export function newerTaskReason(
 /** True if the task has waited for a version that this host has. */
 export function isAwaitedVersionAvailable(machine: ShardMachine, task: Task): boolean {
   if (!awaitsVersion(task) || !machine.definitions.has(task.type)) return false;
-  return newerTaskReason(machine, task, machine.find(task.type, task.key)) === undefined;
+  return taskVersionBlockReason(machine, task, machine.find(task.type, task.key)) === undefined;
 }

@@ -10,7 +10,7 @@ import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { objectApp } from "../app.js";
-import { type DataChanges, indexBuildEntry, stageEntry, sweepEntry } from "../state/data-changes.js";
+import { type DataChanges, legacyIndexBuildEntry, stageEntry, sweepEntry } from "../state/data-changes.js";
 import { levelEntry } from "../state/entry.js";
 import { ObjectMachine } from "../state/machine.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
@@ -190,13 +190,13 @@ const ENTRIES = [
   levelEntry(3),
   outcome("a", 0, 1),
   outcome("b", 0, 1),
-  indexBuildEntry({ ...DECLARED, id: 0, from: "", next: "", objects: [] }),
+  legacyIndexBuildEntry({ ...DECLARED, id: 0, from: "", next: "", objects: [] }),
   stageEntry({ timeMs: 5, id: "s", part: 0, rows: ROWS }),
   outcome("a", 2, 2, {
     indexed: { ...DECLARED, values: ["snew\u0000"] },
     collections: [{ name: "c", isCleared: true, last: 4, staged: { id: "s", parts: 1 }, rows: [["sl", "\u0002"]] }],
   }),
-  indexBuildEntry({
+  legacyIndexBuildEntry({
     ...DECLARED,
     ...{ id: 1, from: "", next: "" },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, error: "", values: ["sold\u0000"] })),

@@ -40,7 +40,7 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
  * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4 rows store
  * no version and are assumed to have their object's, so the old rows would then pass for converted ones.
  */
-export function checkKeepsRowVersions(stored: StoredObject | undefined, definition: ObjectDefinition): void {
+export function checkRowMigrationSupported(stored: StoredObject | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;
   const head = stored.refs?.collections.find(({ name, size }) => size > 0 && hasMigrate(definition, name));
   if (head !== undefined)

@@ -26,7 +26,7 @@ const TRANSIENT_CODES: readonly ErrorCode[] = [
 ];
 
 /** A log entry with the outcomes of slow commands or tasks, and the options for proposing it. */
-export interface SlowProposal {
+export interface SlowOutcomeProposal {
   readonly entry: Uint8Array;
   /** Timeout of each attempt. */
   readonly timeoutMs: number;
@@ -37,7 +37,7 @@ export interface SlowProposal {
 /** Proposes the entry, and proposes it again after the transient errors of a leader election, for up to `KEEP_MS`. */
 export function proposeAcrossTerms(
   replica: Pick<ReplicaPort, "env" | "propose">,
-  { entry, timeoutMs, onlyDeletes, isClosed }: SlowProposal,
+  { entry, timeoutMs, onlyDeletes, isClosed }: SlowOutcomeProposal,
   settled: (result: RequestResult) => void,
 ): void {
   const { env } = replica;

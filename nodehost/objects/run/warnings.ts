@@ -38,7 +38,7 @@ export interface UsedCollection {
 type Callee = (...args: never) => unknown;
 
 /** Warns about calls of a collection that are valid and probably mistakes (shared/objects/call-warnings.ts). */
-export class RowWarnings {
+export class CollectionWarnings {
   readonly #given = new CallWarnings();
   readonly #logger: Logger;
   /** Whether to detect rows that `follow` would miss. It costs a read for each `set`, so only tests do it. */

@@ -12,7 +12,7 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { RecordResult } from "../../../shared/objects/imports.js";
 import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
-import type { TaskState } from "./apply-tasks.js";
+import type { TaskApplyContext } from "./apply-tasks.js";
 import { beginEntry, EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
@@ -45,8 +45,8 @@ export interface ImportRule {
 }
 
 interface Readable {
-  readonly data: Pick<TaskState["data"], "tables" | "timers" | "imports">;
-  readonly tasks: Pick<TaskState["tasks"], "ownedBy" | "alarmOf">;
+  readonly data: Pick<TaskApplyContext["data"], "tables" | "timers" | "imports">;
+  readonly tasks: Pick<TaskApplyContext["tasks"], "ownedBy" | "alarmOf">;
 }
 
 export function importEntry(failure: FinalFailure, rules: readonly ImportRule[], outcomes: Uint8Array): Uint8Array {
@@ -73,7 +73,7 @@ export function progressEntry(id: string, progress: string): Uint8Array {
  * `applyAll` iterates over all outcomes of the entry.
  */
 export function applyImport(
-  state: () => TaskState,
+  state: () => TaskApplyContext,
   r: ValueReader,
   perform: ApplyOutcome,
   applyAll: (outcomes: ValueReader, kind: number, apply: ApplyOutcome) => unknown,
@@ -103,7 +103,7 @@ function readRule(r: ValueReader): ImportRule {
 }
 
 function importOne(
-  state: TaskState,
+  state: TaskApplyContext,
   outcome: AppliedOutcome,
   { keepsWork, missingPages, timerCount, failure }: ImportRule & { readonly failure: FinalFailure },
   write: (outcome: AppliedOutcome) => boolean,
@@ -131,7 +131,11 @@ function importOne(
  * Replaces the state, rows and timers within the same incarnation. A due timer or an alarm that the outcome does not
  * change stays the same task, so it keeps its failures, and an expiry still waits for the effects of overdue timers.
  */
-function update(state: TaskState, outcome: AppliedOutcome, write: (outcome: AppliedOutcome) => boolean): boolean {
+function update(
+  state: TaskApplyContext,
+  outcome: AppliedOutcome,
+  write: (outcome: AppliedOutcome) => boolean,
+): boolean {
   const { data, tasks, changeLog } = state;
   const incarnation = incarnationOf(state, outcome);
   const changes = new Map(outcome.taskChanges?.map((change) => [change.label, change]));
@@ -160,7 +164,7 @@ function isSameTimer({ dueMs, name, args }: Task, change: TaskChange | undefined
   return change?.dueMs === dueMs && change.name === name && Buffer.compare(change.args, args) === 0;
 }
 
-function hold(state: TaskState, outcome: AppliedOutcome, alarmId: number, missingPages: number): void {
+function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number, missingPages: number): void {
   const incarnation = incarnationOf(state, outcome);
   for (const { label } of outcome.taskChanges ?? []) state.data.timers.hold(incarnation, label);
   state.data.imports.setHeld(outcome, { alarmId, missingPages });
@@ -172,7 +176,7 @@ function hold(state: TaskState, outcome: AppliedOutcome, alarmId: number, missin
  * step, so that its tasks run in time order. Only an object with very many timers needs several entries, which release
  * the earliest timers first.
  */
-export function applyRelease(state: TaskState, r: ValueReader): void {
+export function applyRelease(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;
   let total = 0;
   for (const object of r.items(() => ({ type: r.text(), key: r.text() }))) {

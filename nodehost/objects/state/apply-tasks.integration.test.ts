@@ -19,7 +19,7 @@ import { DiskMirror } from "./disk-mirror.js";
 import { EntryKind, levelEntry, messagesEntry, repairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";
 import { encodeEntry, StateChange } from "./outcome.js";
-import { ROW_KIND } from "./stored-object.js";
+import { ROW_CODEC } from "./stored-object.js";
 import { CompletionKind, TaskKind } from "./task.js";
 import { type AttemptBatch, effectsEntry, fireEntry } from "./task-changes.js";
 
@@ -71,7 +71,7 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
 test("the copy on disk follows an effect that changes under its id", async () => {
   const options = {};
   const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
-  const copy = new DiskMirror(new RowTable(ROW_KIND));
+  const copy = new DiskMirror(new RowTable(ROW_CODEC));
   for (const [at, cmd] of [levelEntry(3), STARTED, fireEntry(10), claim(1, 1), report(1, retry)].entries()) {
     machine.update([{ index: at + 1, cmd }]);
     copy.update(machine.prepareSnapshot());

@@ -12,7 +12,7 @@ import type { ChangeLog } from "./change-log.js";
 import type { Versions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
-import { type Provenance, seedOfOldTimer } from "./provenance.js";
+import { legacyTimerSeed, type Provenance } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";
 import { baseVersionOf, type StoredObject } from "./stored-object.js";
 import {
@@ -42,7 +42,7 @@ const CANCELED_EFFECT = unknownOutcome(CANCELED, "a command has canceled the eff
 type Named = Pick<Message, "type" | "key">;
 
 /** The parts of the state machine that are needed to apply changes to tasks. */
-export interface TaskState {
+export interface TaskApplyContext {
   readonly data: ShardData;
   readonly tasks: TaskStore;
   readonly outbox: Outbox;
@@ -60,7 +60,7 @@ export interface TaskState {
     | undefined;
 }
 
-function incarnationOf({ data }: TaskState, { type, key }: Named): number | undefined {
+function incarnationOf({ data }: TaskApplyContext, { type, key }: Named): number | undefined {
   return data.tables.objects.get(type, key)?.refs?.incarnation;
 }
 
@@ -75,8 +75,8 @@ export function deriveLegacyProvenance(
   written: Versions,
 ): Provenance {
   const version = stored === undefined ? (written.get(task.type) ?? 0) : baseVersionOf(stored);
-  if (task.kind === TaskKind.Timer) return { version, seed: seedOfOldTimer(task.label, dueMs) };
-  return { version, seed: task.kind === TaskKind.Alarm ? seedOfOldTimer(ALARM, dueMs) : "" };
+  if (task.kind === TaskKind.Timer) return { version, seed: legacyTimerSeed(task.label, dueMs) };
+  return { version, seed: task.kind === TaskKind.Alarm ? legacyTimerSeed(ALARM, dueMs) : "" };
 }
 
 /**
@@ -88,7 +88,11 @@ export function needsIncarnation(taskChanges: readonly TaskChange[], sent: reado
 }
 
 /** Sets and cancels the timers of an outcome, and starts and cancels its effects, in the order of the commands. */
-export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskChanges: readonly TaskChange[]): void {
+export function applyTaskChanges(
+  parts: TaskApplyContext,
+  { type, key }: Named,
+  taskChanges: readonly TaskChange[],
+): void {
   const { data, tasks } = parts;
   const incarnation = incarnationOf(parts, { type, key }) ?? 0;
   if (incarnation === 0) return;
@@ -107,7 +111,7 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
   }
 }
 
-function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: string): void {
+function cancelEffects({ tasks, timeMs }: TaskApplyContext, incarnation: number, name: string): void {
   // Sort by id, because each result gets the next task id, and all replicas must assign the same ids.
   for (const task of tasks.ownedBy(incarnation).sort((a, b) => a.id - b.id)) {
     if (task.kind !== TaskKind.Effect || task.name !== name) continue;
@@ -117,7 +121,7 @@ function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: 
 }
 
 /** Puts a message into the outbox. An ask records its sender's current incarnation, to which the reply is addressed. */
-export function send(parts: TaskState, envelope: Envelope): void {
+export function send(parts: TaskApplyContext, envelope: Envelope): void {
   const withProvenance =
     envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
   if (parts.countsAsks && withProvenance.kind === TaskKind.Ask && withProvenance.incarnation !== 0) {
@@ -128,7 +132,7 @@ export function send(parts: TaskState, envelope: Envelope): void {
 }
 
 /** Turns an incoming message into a task, unless it is a reply to an object that was removed. */
-export function receive(parts: TaskState, envelope: Envelope): void {
+export function receive(parts: TaskApplyContext, envelope: Envelope): void {
   if (envelope.kind === TaskKind.Reply) {
     const { incarnation } = envelope;
     if (incarnation === 0 || incarnationOf(parts, envelope) !== incarnation) return;
@@ -138,7 +142,7 @@ export function receive(parts: TaskState, envelope: Envelope): void {
 }
 
 /** Turns the earliest due timers into tasks. */
-export function fireDueTimers(parts: TaskState, timeMs: number): void {
+export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
   let bytes = 0;
   for (const timer of parts.data.timers.takeDue(timeMs, FIRE_ENTRY_LIMITS.timers)) {
     const { type, key, name, args, provenance, incarnation, label, dueMs } = timer;
@@ -155,7 +159,11 @@ export function fireDueTimers(parts: TaskState, timeMs: number): void {
  * Retries, stops or drops tasks and removes objects, for an operator or a restarted host. An object that waits for a
  * dropped ask or effect gets a failure. Returns the number of tasks that were not found.
  */
-export function applyRepair(parts: TaskState, changed: readonly TaskResult[], removed: readonly Named[]): number {
+export function applyRepair(
+  parts: TaskApplyContext,
+  changed: readonly TaskResult[],
+  removed: readonly Named[],
+): number {
   const { data, tasks } = parts;
   const missed = changed.filter(({ id }) => !tasks.all.has(id)).length;
   for (const { id, retryMs, error } of changed) {
@@ -181,13 +189,13 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
  * Applies the effect attempts that a replica has claimed or reports as ended. Any claim or report may be a duplicate,
  * or come from a replica that no longer owns the attempt.
  */
-export function applyAttemptBatch(parts: TaskState, { replicaId, claims, reports, stall }: AttemptBatch): void {
+export function applyAttemptBatch(parts: TaskApplyContext, { replicaId, claims, reports, stall }: AttemptBatch): void {
   if (stall !== undefined) parts.listener?.onStall(stall);
   for (const report of reports) applyReport(parts, report);
   for (const claim of claims) applyClaim(parts, claim, replicaId);
 }
 
-function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner: number): void {
+function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: Claim, runner: number): void {
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
@@ -197,7 +205,7 @@ function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner
   }
 }
 
-function applyReport({ tasks, givenUp, timeMs }: TaskState, report: Report): void {
+function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: Report): void {
   const { id, attempt, completion, retry, requeuedBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;

@@ -5,7 +5,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Shelf } from "../../../test/kit/shelves.js";
 import { RowTable } from "../table/row-table.js";
 import { CHANGES, ChangeLog, changeLogEntry, writeChangeLogHead } from "./change-log.js";
-import { ROW_KIND, StoredObject } from "./stored-object.js";
+import { ROW_CODEC, StoredObject } from "./stored-object.js";
 
 const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
@@ -39,7 +39,7 @@ test("a snapshot holds the log, and a full disk lets it be turned off, which fre
 test("the entry, the head and the items have these bytes", () => {
   assert.equal(hexOf(changeLogEntry(1024, 5, "n")), "011f800805016e");
   const head = { id: 1, bornIndex: 2, bytesMax: 1024, start: 3, sinceMs: 4, tailStart: 5, checksum: 0 };
-  const log = new ChangeLog({ ...head, tail: new Uint8Array(0) }, new RowTable(ROW_KIND), () => 0);
+  const log = new ChangeLog({ ...head, tail: new Uint8Array(0) }, new RowTable(ROW_CODEC), () => 0);
   const refs = {
     collections: [{ name: "c", id: 1, born: 1, size: 1, last: 0 }],
     entries: [],

@@ -64,7 +64,7 @@ export interface IndexPage {
   /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
   readonly starts: readonly string[];
   /** The key range by which this page advances the index build. Absent if the build has already passed its objects. */
-  readonly step?: Pick<IndexBuildPage, "from" | "next"> | undefined;
+  readonly step?: Pick<LegacyIndexBuildPage, "from" | "next"> | undefined;
   readonly objects: readonly Omit<IndexBuildObject, "error">[];
 }
 
@@ -99,7 +99,7 @@ export interface IndexBuildObject {
  * The content of a `fill` entry: the values of a page of objects in all indexes of a type. Only feature level 3 uses
  * it; later levels use `IndexPage`.
  */
-export interface IndexBuildPage extends IndexDeclaration {
+export interface LegacyIndexBuildPage extends IndexDeclaration {
   readonly type: string;
   readonly id: number;
   readonly from: string;
@@ -170,7 +170,15 @@ export function readStringList(r: ValueReader): string[] {
   return r.items(() => r.text());
 }
 
-export function indexBuildEntry({ type, version, names, id, from, next, objects }: IndexBuildPage): Uint8Array {
+export function legacyIndexBuildEntry({
+  type,
+  version,
+  names,
+  id,
+  from,
+  next,
+  objects,
+}: LegacyIndexBuildPage): Uint8Array {
   const w = writeStringList(beginEntry(EntryKind.Fill).text(type).varint(version), names);
   w.varint(id).text(from).text(next).varint(objects.length);
   for (const { key, revision, error, values } of objects)
@@ -178,7 +186,7 @@ export function indexBuildEntry({ type, version, names, id, from, next, objects 
   return w.finish();
 }
 
-export function readIndexBuildPage(r: ValueReader): IndexBuildPage {
+export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
   const head = { type: r.text(), version: r.varint(), names: readStringList(r), id: r.varint(), from: r.text() };
   const object = (): IndexBuildObject => ({
     key: r.text(),
@@ -198,7 +206,7 @@ export function declareEntry({ type, version, names, versions, checksums }: Inde
   return w.finish();
 }
 
-export function readDeclare(r: ValueReader): IndexDeclareEntry {
+export function readDeclareEntry(r: ValueReader): IndexDeclareEntry {
   const [type, version] = [r.text(), r.varint()];
   const indexes = r.items(() => ({ name: r.text(), own: r.varint(), checksum: r.varint() }));
   const [names, versions] = [indexes.map(({ name }) => name), indexes.map(({ own }) => own)];
@@ -233,7 +241,7 @@ export function stageEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Arr
   return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
 }
 
-export function readStage(r: ValueReader): StagedRowsPart {
+export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
   return { timeMs: r.varint(), id: r.text(), part: r.varint(), rows: r.items(readRow) };
 }
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { open as openLmdb } from "lmdb";
 import { silentLogger } from "../../../shared/env/env.js";
-import { ChangeBudget } from "../../../shared/types/change-budget.js";
+import { UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import { CHECK_DATA } from "../../../shared/types/storage.js";
 import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
@@ -285,7 +285,7 @@ test("an entry reads no object, row or index entry that its prefetch has left ou
 });
 
 test("among many shards, a replay is committed in small transactions", async (t) => {
-  const [log, changes, memory] = [await logOf(t, 60), new ChangeBudget(), new ObjectMachine(1, new Map())];
+  const [log, changes, memory] = [await logOf(t, 60), new UncommittedChangeBudget(), new ObjectMachine(1, new Map())];
   for (let others = 0; others < 100; others++) changes.open();
   const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
   t.after(() => disk.close());
@@ -314,7 +314,7 @@ test("without time left, a replay applies one entry per call, in memory and on d
 });
 
 test("update applies its whole batch, even beyond the shard's share of memory", async (t) => {
-  const [log, changes] = [await logOf(t, 60), new ChangeBudget()];
+  const [log, changes] = [await logOf(t, 60), new UncommittedChangeBudget()];
   for (let others = 0; others < 100; others++) changes.open();
   const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
   t.after(() => disk.close());

@@ -11,7 +11,7 @@
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { HAS_FREE_PAGES } from "../../../shared/types/capacity.js";
-import { ChangeBudget, TRANSACTION_BYTES_MAX } from "../../../shared/types/change-budget.js";
+import { TRANSACTION_BYTES_MAX, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import { DISK_CACHE } from "../../../shared/types/heap.js";
 import { CHECK_DATA, ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import type {
@@ -32,11 +32,11 @@ import { ShardMachine } from "./machine.js";
 import type { BulkSnapshotReaders, MachineOptions, SnapshotStateView } from "./snapshot.js";
 import { isRetired } from "./split.js";
 import {
+  createObjectCodec,
   encodedObjectReader,
   hashOfObject,
   latin1Of,
-  objectKind,
-  ROW_KIND,
+  ROW_CODEC,
   type StoredObject,
 } from "./stored-object.js";
 
@@ -72,7 +72,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   };
   readonly #options: DiskOptions;
   #env: DiskHostEnv | undefined;
-  #account = new ChangeBudget().open();
+  #account = new UncommittedChangeBudget().open();
   #disk: DiskStore | undefined;
   /**
    * The on-disk copy of the in-memory parts of the state. Undefined while the state is incomplete, as during a restore.
@@ -274,8 +274,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   #openTables(): Opened {
     const disk = this.#usableStore();
-    const tables = { objects: disk.table(objectKind()), rows: disk.table(ROW_KIND) };
-    return { disk, tables, mirror: new DiskMirror(disk.table(ROW_KIND)) };
+    const tables = { objects: disk.table(createObjectCodec()), rows: disk.table(ROW_CODEC) };
+    return { disk, tables, mirror: new DiskMirror(disk.table(ROW_CODEC)) };
   }
 
   #usableStore(): DiskStore {
@@ -339,7 +339,7 @@ function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkSnapshotReader
       objects.load(readObject(bytes, start, end), hashOfObject(bytes.subarray(start, end))),
     row(r) {
       const row = { prefix: r.text(), key: r.text(), value: r.blob() };
-      rows.load(row, ROW_KIND.hash(row.prefix, row.key, latin1Of(row.value)));
+      rows.load(row, ROW_CODEC.hash(row.prefix, row.key, latin1Of(row.value)));
     },
   };
 }

@@ -6,8 +6,8 @@ import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
 import {
   formatPropertyPath,
+  isArrayIndexKey,
   isDictionary,
-  isIndex,
   type Plain,
   type StateContainer,
 } from "../../../shared/objects/value-kinds.js";
@@ -91,7 +91,10 @@ export class DraftNode implements ProxyHandler<StateContainer> {
   #keysTo(key: string | symbol | undefined): unknown[] {
     const keys = this.#parent === undefined ? [] : this.#parent.#keysTo(this.#key);
     if (key === undefined) return keys;
-    return [...keys, Array.isArray(this.original) && typeof key === "string" && isIndex(key) ? Number(key) : key];
+    return [
+      ...keys,
+      Array.isArray(this.original) && typeof key === "string" && isArrayIndexKey(key) ? Number(key) : key,
+    ];
   }
 
   #changed(key: string | symbol | undefined): StateContainer {
@@ -141,7 +144,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     }
     const copy = this.#changed(key);
     if (Array.isArray(copy)) {
-      const length = key === "length" ? Number(value) : isIndex(key) ? Number(key) + 1 : undefined;
+      const length = key === "length" ? Number(value) : isArrayIndexKey(key) ? Number(key) + 1 : undefined;
       if (length === undefined) this.hasNamedProperty = true;
       else if (length > LENGTH_MAX) {
         const what = `would have ${length} elements, but a state has at most ${LENGTH_MAX} bytes`;

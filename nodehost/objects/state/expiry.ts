@@ -6,7 +6,7 @@
  */
 import type { Message } from "../../../shared/objects/message.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
-import type { TaskState } from "./apply-tasks.js";
+import type { TaskApplyContext } from "./apply-tasks.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import type { ShardData } from "./shard-data.js";
 import { isPaused } from "./shard-state.js";
@@ -59,7 +59,7 @@ export function fireNamedEntry(timeMs: number, timers: readonly TimerName[]): Ui
  * Applies a `fireNamed` entry, which turns the named timers into tasks if they are due. If the entry is malformed, it
  * throws MalformedError before it changes anything.
  */
-export function fireNamed({ data, tasks }: TaskState, r: ValueReader): void {
+export function fireNamed({ data, tasks }: TaskApplyContext, r: ValueReader): void {
   const timeMs = r.varint();
   const names = r.items(() => ({ incarnation: r.varint(), label: r.text() }));
   r.end();

@@ -56,7 +56,7 @@ export class ImportRows {
   listHeld(after: ObjectName | undefined, limit: number): ObjectName[] {
     const from = after === undefined ? "" : justAfter(objectIdOf(after));
     return this.#rows.keys(HELD_OBJECTS, { from }, limit).map((rowKey) => {
-      return { type: rowKey.slice(0, rowKey.indexOf(" ")), key: objectKeyIn(rowKey) };
+      return { type: rowKey.slice(0, rowKey.indexOf(" ")), key: objectKeyOfRowKey(rowKey) };
     });
   }
 
@@ -98,6 +98,6 @@ export class ImportRows {
 }
 
 /** The object's key in a row key under `heldObjects` or `imports`. */
-export function objectKeyIn(rowKey: string): string {
+export function objectKeyOfRowKey(rowKey: string): string {
   return rowKey.slice(rowKey.indexOf(" ") + 1);
 }

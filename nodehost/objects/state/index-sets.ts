@@ -50,7 +50,7 @@ export interface IndexSet {
 }
 
 /** What `IndexSets` needs from `ShardData`, which contains it: the tables, and the functions that change them. */
-export interface IndexOwner {
+export interface IndexSetsDeps {
   readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
   newId(): number;
@@ -61,12 +61,12 @@ export interface IndexOwner {
 }
 
 export class IndexSets {
-  readonly #owner: IndexOwner;
+  readonly #owner: IndexSetsDeps;
   readonly #rows: Table<string>;
   /** The decoded rows under the prefix `indexSets`, by object type. */
   readonly #sets = new Map<string, IndexSet>();
 
-  constructor(owner: IndexOwner) {
+  constructor(owner: IndexSetsDeps) {
     this.#owner = owner;
     this.#rows = owner.rows;
     for (const type of this.#rows.keys(INDEX_SETS_PREFIX, {}, Number.POSITIVE_INFINITY)) {

@@ -17,7 +17,7 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
-import { readTree, type StateContainer, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { readStateRoot, type StateContainer, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { HASH_IN_STEPS, type NextStep } from "../../../shared/scheduling/sliced.js";
 import { HAS_FREE_PAGES, ONLY_DELETES } from "../../../shared/types/capacity.js";
 import type { SplitLoad } from "../../../shared/types/control.js";
@@ -44,10 +44,16 @@ import {
   needsIncarnation,
   receive,
   send,
-  type TaskState,
+  type TaskApplyContext,
 } from "./apply-tasks.js";
 import { ChangeLog, type ChangeLogHead, readChangeLogEntry } from "./change-log.js";
-import { readDeclare, readIndexBuildPage, readIndexPage, readStage, readStringList } from "./data-changes.js";
+import {
+  readDeclareEntry,
+  readIndexPage,
+  readLegacyIndexBuildPage,
+  readStagedRowsPart,
+  readStringList,
+} from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import {
   type Announcement,
@@ -382,9 +388,9 @@ export abstract class ShardMachine {
     Repair: { needs: "crashReports", isUpkeep: true, apply: (m, r) => m.#repair(r) },
     Forget: { needs: "givenUpEffects", isUpkeep: true, apply: (m, r) => m.#forget(r) },
 
-    Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStage(r)) },
+    Stage: { needs: "collections", apply: (m, r) => m.#data.stage(readStagedRowsPart(r)) },
     Sweep: { needs: "collections", isUpkeep: true, apply: (m, r) => m.#data.sweep(readStringList(r)) },
-    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readIndexBuildPage(r)) },
+    Fill: { needs: "indexes", apply: (m, r) => m.#data.fill(readLegacyIndexBuildPage(r)) },
     Declare: { needs: "indexVersions", isUpkeep: true, apply: (m, r) => m.#declare(r) },
     IndexPage: { needs: "indexVersions", apply: (m, r) => m.#data.indexSets.fill(readIndexPage(r)) },
     Recount: { needs: "rowVersions", isUpkeep: true, apply: (m, r) => m.#data.versionCounts.count(r.text()) },
@@ -514,7 +520,7 @@ export abstract class ShardMachine {
   }
 
   #declare(r: ValueReader): void {
-    const declared = readDeclare(r);
+    const declared = readDeclareEntry(r);
     this.#data.indexSets.declare(declared.type, declared, declared.checksums);
   }
 
@@ -533,7 +539,7 @@ export abstract class ShardMachine {
     return new ChangeLog(head, this.#data.tables.rows, () => this.#answers.timeMs);
   }
 
-  #taskState(): TaskState {
+  #taskState(): TaskApplyContext {
     const { timeMs } = this.#answers;
     return {
       data: this.#data,
@@ -854,7 +860,7 @@ function readState(
   reader: ValueReader,
   end: number,
 ): StateContainer | string {
-  if (stateChange === StateChange.Whole) return readTree(reader);
+  if (stateChange === StateChange.Whole) return readStateRoot(reader);
   if (stateChange !== StateChange.Changed || before === undefined)
     throw new MalformedError(`change ${stateChange} does not fit the state`);
   const patched = typeof before.content === "string" ? patchState(before.content, reader, end) : undefined;

@@ -12,7 +12,7 @@ import { FIRST_SEED, volume } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import * as draftModule from "./draft.js";
 import { patchState } from "./patch-state.js";
-import { latin1Of, objectKind, StoredObject } from "./stored-object.js";
+import { createObjectCodec, latin1Of, StoredObject } from "./stored-object.js";
 
 const { Draft } = draftModule;
 const { copyValue, isPlain, ValueReader, ValueWriter } = valueModule;
@@ -102,11 +102,11 @@ test("arbitrary bytes are patched only if decoding accepts them too", () => {
 });
 
 test("a stored state stays encoded until it is read or weighed, with the same hash and weight", () => {
-  const kind = objectKind();
+  const kind = createObjectCodec();
   const stored = new StoredObject({ type: "t", key: "k", revision: 1, version: 1, size: 20 }, { list: [{}, {}] });
   const cold = kind.decode("t", "k", Buffer.from(kind.encode(stored)));
   assert.equal(kind.hash("t", "k", cold), kind.hash("t", "k", stored));
   assert.equal(typeof cold.content, "string");
-  assert.deepEqual(objectKind().memoryOf(cold), objectKind().memoryOf(stored));
+  assert.deepEqual(createObjectCodec().memoryOf(cold), createObjectCodec().memoryOf(stored));
   assert.deepEqual(cold.content, stored.state);
 });

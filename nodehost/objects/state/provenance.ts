@@ -22,7 +22,7 @@ export interface Provenance {
 export const HAS_PROVENANCE = 0x80;
 
 /** The seed of a timer or alarm that was stored without one. */
-export function seedOfOldTimer(name: string, timeMs: number): string {
+export function legacyTimerSeed(name: string, timeMs: number): string {
   return `${timeMs} ${name}`;
 }
 

@@ -5,7 +5,7 @@
  *
  *   rows     number of a collection, row key → value, perhaps with its version (stored-object.ts)
  *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
- *   indexes  type → IndexState, at feature level 3. From level 4 on, see index-sets.ts
+ *   indexes  type → LegacyIndexState, at feature level 3. From level 4 on, see index-sets.ts
  *   staged   id → StagedRows: rows that an import has sent ahead of their object
  *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
  *   timers, due, held: timer-rows.ts
@@ -38,8 +38,8 @@ import {
   type CollectionChange,
   type DataChanges,
   INDEX_FAILURE_MARKER,
-  type IndexBuildPage,
   type IndexDeclaration,
+  type LegacyIndexBuildPage,
   type RowChange,
   type StagedRowsPart,
 } from "./data-changes.js";
@@ -49,10 +49,10 @@ import {
   baseVersionOf,
   bytesOfRow,
   type CollectionHead,
+  createObjectCodec,
   latin1Of,
   type ObjectRefs,
-  objectKind,
-  ROW_KIND,
+  ROW_CODEC,
   StoredObject,
   withVersion,
 } from "./stored-object.js";
@@ -76,11 +76,11 @@ export interface MemoryTables extends Tables {
 }
 
 export function memoryTables(cache: SlotCache): MemoryTables {
-  return { objects: new ObjectTable(objectKind(), cache), rows: new RowTable(ROW_KIND) };
+  return { objects: new ObjectTable(createObjectCodec(), cache), rows: new RowTable(ROW_CODEC) };
 }
 
 /** The indexes of one type at feature level 3. */
-export interface IndexState extends IndexDeclaration {
+export interface LegacyIndexState extends IndexDeclaration {
   readonly id: number;
   /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;
@@ -122,7 +122,7 @@ export class ShardData {
   readonly #rows: Table<string>;
   readonly #listener: DataListener;
   /** The decoded rows under the prefix `indexes`, by object type. */
-  readonly #indexes = new Map<string, IndexState>();
+  readonly #indexes = new Map<string, LegacyIndexState>();
   /** True once the shard has reached feature level 4, from which on it tracks the versions of objects and rows. */
   #keepsVersions: boolean;
 
@@ -143,13 +143,13 @@ export class ShardData {
       onMaintenanceDue: () => listener.onMaintenanceDue(),
     });
     for (const type of this.#rows.keys("indexes", {}, Number.POSITIVE_INFINITY)) {
-      const state = this.#read<IndexState>("indexes", type);
+      const state = this.#read<LegacyIndexState>("indexes", type);
       if (state !== undefined) this.#indexes.set(type, state);
     }
   }
 
   /** The indexes in the format of feature level 3, by type. Empty from level 4 on, where `indexSets` replaces them. */
-  get indexes(): ReadonlyMap<string, IndexState> {
+  get indexes(): ReadonlyMap<string, LegacyIndexState> {
     return this.#indexes;
   }
 
@@ -288,7 +288,7 @@ export class ShardData {
    * Applies one page of an index build, at feature level 3 only. It skips an object that has changed since the page was
    * read, because that change has already indexed it.
    */
-  fill({ type, id, from, next, objects, ...declaration }: IndexBuildPage): void {
+  fill({ type, id, from, next, objects, ...declaration }: LegacyIndexBuildPage): void {
     if (this.#keepsVersions) return;
     if (id === 0) this.#declare(type, declaration);
     const state = this.#indexes.get(type);
@@ -419,7 +419,7 @@ export class ShardData {
     this.#listener.onMaintenanceDue();
   }
 
-  #setIndexes(type: string, state: IndexState): void {
+  #setIndexes(type: string, state: LegacyIndexState): void {
     this.#indexes.set(type, state);
     this.#write("indexes", type, state);
   }

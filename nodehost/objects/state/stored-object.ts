@@ -9,10 +9,16 @@
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { mix32 } from "../../../shared/codec/mix.js";
-import { readTree, type StateContainer, skipTree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import {
+  readStateRoot,
+  type StateContainer,
+  skipStateRoot,
+  ValueReader,
+  ValueWriter,
+} from "../../../shared/objects/value.js";
 import { memoryOf } from "../table/heap-size.js";
-import type { ObjectKind } from "../table/object-table.js";
-import { type Entry, latin1Of, type ValueKind } from "../table/port.js";
+import type { ObjectCodec } from "../table/object-table.js";
+import { type Entry, latin1Of, type ValueCodec } from "../table/port.js";
 
 /** A state up to this size stays encoded until it is used. A larger one gains little from that. */
 const LAZY_BYTES_MAX = 4_096;
@@ -53,7 +59,7 @@ export class StoredObject {
   }
 
   get state(): StateContainer {
-    if (typeof this.content === "string") this.content = readTree(readerOf(this.content));
+    if (typeof this.content === "string") this.content = readStateRoot(readerOf(this.content));
     return this.content;
   }
 }
@@ -154,7 +160,7 @@ export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: n
     const key = r.text();
     const bodyStart = r.offset;
     for (let numbers = 3; numbers > 0; numbers--) r.varint();
-    const stateBytes = skipTree(r);
+    const stateBytes = skipStateRoot(r);
     const refsBytes = end - r.offset;
     if (refsBytes < 0) throw new MalformedError("an object in a snapshot is longer than its frame");
     if (refsBytes > 0) {
@@ -181,13 +187,13 @@ export function hashOfObject(content: Uint8Array): number {
 
 function readBody(r: ValueReader, type: string, key: string): StoredObject {
   const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
-  const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readTree(r);
+  const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readStateRoot(r);
   return new StoredObject(head, content, r.isAtEnd ? undefined : readRefs(r));
 }
 
 function readEncodedState(r: ValueReader): string {
   const start = r.offset;
-  skipTree(r);
+  skipStateRoot(r);
   return r.latin1Since(start);
 }
 
@@ -208,7 +214,7 @@ const STORED_BYTES = 88;
  * Returns the functions with which a table encodes, hashes and measures objects. A hash is calculated on demand, and at
  * most once per revision.
  */
-export function objectKind(): ObjectKind<StoredObject> {
+export function createObjectCodec(): ObjectCodec<StoredObject> {
   const [w, name] = [new ValueWriter(), new ValueWriter()];
   const names = new Set<string>();
   return {
@@ -217,7 +223,7 @@ export function objectKind(): ObjectKind<StoredObject> {
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
-    leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipTree(readerOf(content)) : 0),
+    leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipStateRoot(readerOf(content)) : 0),
     // Reading `state` here decodes it. Otherwise its first use would make it larger than the cache has counted.
     memoryOf({ key, state, refs }) {
       const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
@@ -230,7 +236,7 @@ export function objectKind(): ObjectKind<StoredObject> {
  * The functions with which a table encodes, hashes and measures rows. A row's value is a string with one character per
  * byte, because a string costs less memory than an array.
  */
-export const ROW_KIND: ValueKind<string> = {
+export const ROW_CODEC: ValueCodec<string> = {
   hash: (prefix, key, value) => mix32(crc32(value, crc32(`${prefix} ${key.length} ${key}`))),
   encode: bytesOfRow,
   decode: (_prefix, _key, bytes) => latin1Of(bytes),

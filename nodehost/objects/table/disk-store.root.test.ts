@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../../../test/kit/small-disk.js";
-import { ROW_KIND } from "../state/stored-object.js";
+import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { SlotCache } from "./slot-cache.js";
 
@@ -11,7 +11,7 @@ test("a full disk rejects only the write, which can be repeated", { skip: noSmal
   t.mock.method(console, "error", () => {});
   const store = await DiskStore.open(disk.path, new SlotCache(0), () => assert.fail("damaged"));
   await store.clear();
-  const table = store.table(ROW_KIND);
+  const table = store.table(ROW_CODEC);
   const keys = Array.from({ length: 100 }, (_, n) => `${100 + n}`);
   for (const [n, key] of keys.entries()) table.load({ prefix: "rows", key, value: Buffer.alloc(10 * n) }, 0);
   disk.fill();

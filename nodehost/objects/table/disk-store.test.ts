@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { ROW_KIND } from "../state/stored-object.js";
+import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { SlotCache } from "./slot-cache.js";
 
@@ -11,7 +11,7 @@ for (const bytes of [200, 1_300, 1_900]) {
     const store = await DiskStore.open(await tempDir(), new SlotCache(0), () => assert.fail("damaged"));
     t.after(() => store.close());
     await store.clear();
-    const [table, value, count] = [store.table(ROW_KIND), Buffer.alloc(bytes), 1_000];
+    const [table, value, count] = [store.table(ROW_CODEC), Buffer.alloc(bytes), 1_000];
     for (let n = 0; n < count; n++) table.load({ prefix: "rows", key: `${10_000 + n}`, value }, 0);
     await store.write(false);
     assert.ok(store.usedBytes < 1.4 * count * value.length, `${store.usedBytes} bytes`);

@@ -24,7 +24,7 @@ import {
   usedBytesOf,
 } from "../../lmdb/index.js";
 import { DiskTable, type Totals } from "./disk-table.js";
-import type { ValueKind } from "./port.js";
+import type { ValueCodec } from "./port.js";
 import { type CorruptionHandler, encodeRecordName, Records } from "./records.js";
 import type { SlotCache } from "./slot-cache.js";
 
@@ -153,7 +153,7 @@ export class DiskStore {
    * Opens the next table. Tables are identified by position, so they must be opened in the same order after each `open`
    * and `clear`.
    */
-  table<Value>(kind: ValueKind<Value>): DiskTable<Value> {
+  table<Value>(kind: ValueCodec<Value>): DiskTable<Value> {
     const at = this.#tables.length;
     const place = { number: at + 1, records: this.#records, cache: this.#cache };
     const table = new DiskTable(place, kind, this.#stored[at] ?? { counts: new Map(), sum: 0 });

@@ -6,7 +6,7 @@ import { runInNewContext } from "node:vm";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { objectKind, ROW_KIND, StoredObject } from "../state/stored-object.js";
+import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { Records } from "./records.js";
 import { SlotCache } from "./slot-cache.js";
@@ -25,7 +25,7 @@ function openStore(directory: string): Promise<DiskStore> {
 async function rowsOf(t: TestContext, count: number) {
   const store = await openStore(await tempDir());
   t.after(() => store.close());
-  const table = store.table(ROW_KIND);
+  const table = store.table(ROW_CODEC);
   for (let n = 0; n < count; n++) table.set("rows", keyOf(n), "job");
   await store.write();
   return { store, table };
@@ -112,7 +112,7 @@ for (const [name, make] of Object.entries(SHAPES)) {
     const directory = await tempDir();
     const count = name === "one small record" ? 3_000 : 200;
     const writer = await openStore(directory);
-    const written = writer.table(objectKind());
+    const written = writer.table(createObjectCodec());
     for (let n = 0; n < count; n++) {
       const [key, state] = [keyOf(n), { value: make(n) }];
       const stored = new StoredObject({ type: "t", key, revision: 1, version: 1, size: 0 }, state);
@@ -121,7 +121,7 @@ for (const [name, make] of Object.entries(SHAPES)) {
     await writer.write();
     await writer.close();
     const store = await openStore(directory);
-    const table = store.table(objectKind());
+    const table = store.table(createObjectCodec());
     for (let n = 0; n < count; n++) assert.ok(table.get("t", keyOf(n)));
     const full = usedBytes();
     table.release();

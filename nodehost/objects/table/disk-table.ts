@@ -11,7 +11,7 @@ import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { loadedPageBytes } from "../../../shared/types/change-budget.js";
 import { KeyGaps } from "./key-gaps.js";
-import { type Entry, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
+import { type Entry, roughHeapOf, type Table, type TableView, type ValueCodec } from "./port.js";
 import { encodeRecordName, NameReader, type Records, type StoredRecord } from "./records.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
@@ -30,7 +30,7 @@ export interface Totals {
 
 class Prefix<Value> {
   readonly name: string;
-  readonly kind: ValueKind<Value>;
+  readonly kind: ValueCodec<Value>;
   readonly slots = new Map<string, Slot<Value>>();
   /**
    * The existing keys that were added and whose slots are still changed, that is, not durable yet. A scan of LMDB may
@@ -41,7 +41,7 @@ class Prefix<Value> {
   readonly gaps = new KeyGaps();
   count = 0;
 
-  constructor(name: string, kind: ValueKind<Value>) {
+  constructor(name: string, kind: ValueCodec<Value>) {
     this.name = name;
     this.kind = kind;
   }
@@ -96,7 +96,7 @@ export interface DiskTableBacking {
 
 export class DiskTable<Value> implements Table<Value> {
   readonly #place: DiskTableBacking;
-  readonly #kind: ValueKind<Value>;
+  readonly #kind: ValueCodec<Value>;
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #changed = new Set<Slot<Value>>();
   /** The records from `load` that are not durable yet. */
@@ -105,7 +105,7 @@ export class DiskTable<Value> implements Table<Value> {
   #loadedPageBytes = 0;
   #sum: number;
 
-  constructor(place: DiskTableBacking, kind: ValueKind<Value>, { counts, sum }: Totals) {
+  constructor(place: DiskTableBacking, kind: ValueCodec<Value>, { counts, sum }: Totals) {
     this.#place = place;
     this.#kind = kind;
     this.#sum = sum;

@@ -18,7 +18,7 @@ export interface Footprint extends MemoryUse {
 }
 
 /** The running total of the footprints of a table's keys and values. */
-export class Footprints implements Footprint {
+export class FootprintTotals implements Footprint {
   encodedBytes = 0;
   heapBytes = 0;
   gapBytes = 0;

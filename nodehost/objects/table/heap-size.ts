@@ -4,7 +4,14 @@
  * the heap.
  */
 import { isBytes } from "../../../shared/kinds.js";
-import { isDictionary, isIndex, isMap, isPlain, isSet, type Plain } from "../../../shared/objects/value-kinds.js";
+import {
+  isArrayIndexKey,
+  isDictionary,
+  isMap,
+  isPlain,
+  isSet,
+  type Plain,
+} from "../../../shared/objects/value-kinds.js";
 import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
 
 const WORD = 8;
@@ -120,7 +127,7 @@ function recordSize(record: Plain, tally: Tally): number {
   const keys = Object.keys(record);
   // Integer keys come first, in rising order.
   let indexes = 0;
-  while (indexes < keys.length && isIndex(keys[indexes] ?? "")) indexes += 1;
+  while (indexes < keys.length && isArrayIndexKey(keys[indexes] ?? "")) indexes += 1;
   const fields = keys.length - indexes;
   const isHashed = fields > FAST_FIELDS || isDictionary(record);
   let bytes = OBJECT;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeValue, EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { objectKind, ROW_KIND, StoredObject } from "../state/stored-object.js";
+import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
 import { ObjectTable } from "./object-table.js";
 import { RowTable } from "./row-table.js";
 import { SlotCache } from "./slot-cache.js";
@@ -12,7 +12,7 @@ const MIB = 1024 * 1024;
 const times = <T>(length: number, make: (n: number) => T): T[] => Array.from({ length }, (_, n) => make(n));
 
 function open(cacheBytes: number) {
-  const [cache, kind] = [new SlotCache(cacheBytes), objectKind()];
+  const [cache, kind] = [new SlotCache(cacheBytes), createObjectCodec()];
   const calls = { decode: 0, encode: 0 };
   const counting: typeof kind = {
     ...kind,
@@ -53,7 +53,7 @@ const STATES: readonly ((n: number) => StateContainer)[] = [
 for (const cacheBytes of [0, 20_000, 64 * MIB]) {
   test(`with a budget of ${cacheBytes} bytes it agrees with a Map, and its views and hashes ignore later changes`, async () => {
     const { table, cache } = open(cacheBytes);
-    const [random, model, kind] = [seededRandom(1), new Map<string, StoredObject>(), objectKind()];
+    const [random, model, kind] = [seededRandom(1), new Map<string, StoredObject>(), createObjectCodec()];
     const lineOf = (key: string, bytes: Uint8Array): string => `${key} ${Buffer.from(bytes).toString("hex")}`;
     for (let round = 0; round < 20; round++) {
       const [before, view, hash] = [new Map(model), table.view(), table.hash()];
@@ -82,7 +82,7 @@ for (const cacheBytes of [0, 20_000, 64 * MIB]) {
 
 test("loading, saving and hashing decode nothing, and an object in use is not encoded at each change", async () => {
   const { table, calls } = open(MIB);
-  const kind = objectKind();
+  const kind = createObjectCodec();
   for (let n = 0; n < 100; n++)
     table.load({ prefix: "a", key: `${n}`, value: kind.encode(storedOf(`${n}`, { n })) }, 0);
   assert.equal([...table.view()].length, 100);
@@ -187,7 +187,7 @@ test("an object that grows while it is in use counts with its size", () => {
 });
 
 test("rows count with their keys, as they are set, replaced and deleted", () => {
-  const table = new RowTable(ROW_KIND);
+  const table = new RowTable(ROW_CODEC);
   table.set("rows", "ab", "x".repeat(2_000_000));
   table.set("rows", "c", "xyz");
   table.set("timers", "d", "");

@@ -13,9 +13,9 @@
 import type { NextStep } from "../../../shared/scheduling/sliced.js";
 import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { wastedPageBytes } from "../../../shared/types/heap.js";
-import { type Footprint, Footprints } from "./footprint.js";
+import { type Footprint, FootprintTotals } from "./footprint.js";
 import { Pages } from "./pages.js";
-import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueKind } from "./port.js";
+import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueCodec } from "./port.js";
 import { CachedSlot, type SlotCache } from "./slot-cache.js";
 
 /** Bytes that are hashed in one step. */
@@ -39,7 +39,7 @@ const TREE_RATIO_MAX = 1 + 1 / 64;
 const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 
 /** Tells an `ObjectTable` how to hash, encode and measure its values, also while they are encoded. */
-export interface ObjectKind<Value> extends ValueKind<Value> {
+export interface ObjectCodec<Value> extends ValueCodec<Value> {
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
   /** Returns a lower bound for the heap bytes that `memoryOf` would count, without decoding the value. */
@@ -68,8 +68,8 @@ type Item<Value> = string | Tree<Value> | Slot<Value>;
 /** The values under one prefix. */
 class Prefix<Value> {
   readonly name: string;
-  readonly kind: ObjectKind<Value>;
-  readonly footprints: Footprints;
+  readonly kind: ObjectCodec<Value>;
+  readonly footprints: FootprintTotals;
   readonly pages = new Pages();
   /**
    * The values that are cached, or too large for a page. A `Slot` here overrides the entry for its key in the pages.
@@ -79,7 +79,7 @@ class Prefix<Value> {
   readonly unpaged = new SortedKeys();
   count = 0;
 
-  constructor(name: string, kind: ObjectKind<Value>, footprints: Footprints) {
+  constructor(name: string, kind: ObjectCodec<Value>, footprints: FootprintTotals) {
     this.name = name;
     this.kind = kind;
     this.footprints = footprints;
@@ -206,11 +206,11 @@ export class ObjectTable<Value> implements Table<Value> {
   /** Counts new values, and the first change of each value after its decoding. */
   coldChanges = 0;
   readonly #prefixes = new Map<string, Prefix<Value>>();
-  readonly #footprints = new Footprints();
-  readonly #kind: ObjectKind<Value>;
+  readonly #footprints = new FootprintTotals();
+  readonly #kind: ObjectCodec<Value>;
   readonly #cache: SlotCache;
 
-  constructor(kind: ObjectKind<Value>, cache: SlotCache) {
+  constructor(kind: ObjectCodec<Value>, cache: SlotCache) {
     this.#kind = kind;
     this.#cache = cache;
   }
@@ -396,7 +396,7 @@ function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): 
 }
 
 /** Returns the value as a `Tree` if it should stay decoded outside the cache, or undefined if it should be encoded. */
-function treeOf<Value>(kind: ObjectKind<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
+function treeOf<Value>(kind: ObjectCodec<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
   if (encodedBytes <= SMALL_BYTES || !restsAsTree(kind.leastHeapOf?.(value) ?? 0, encodedBytes)) return undefined;
   const memory = kind.memoryOf(value);
   const isTree = restsAsTree(memory.heapBytes + memory.gapBytes, encodedBytes);
@@ -411,7 +411,7 @@ function restingOf<Value>(item: Item<Value>): number | Footprint {
   return typeof item === "string" ? item.length : item instanceof Slot ? item.resting : item;
 }
 
-function countResting(footprints: Footprints, resting: number | Footprint, sign: number): void {
+function countResting(footprints: FootprintTotals, resting: number | Footprint, sign: number): void {
   if (typeof resting === "number") footprints.addString(resting, sign);
   else footprints.add(resting, sign);
 }

@@ -44,7 +44,7 @@ export interface Table<Value> {
 }
 
 /** Tells a table how to hash, encode and measure its values. */
-export interface ValueKind<Value> {
+export interface ValueCodec<Value> {
   hash(prefix: string, key: string, value: Value): number;
   /** Encodes a value. The returned bytes are valid only until the next call. */
   encode(value: Value): Uint8Array;

@@ -1,8 +1,8 @@
 /** A table in memory whose values are strings with one character per byte. */
 
 import { type KeyRange, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
-import { type Footprint, Footprints } from "./footprint.js";
-import type { Table, TableView, ValueKind } from "./port.js";
+import { type Footprint, FootprintTotals } from "./footprint.js";
+import type { Table, TableView, ValueCodec } from "./port.js";
 
 /**
  * The rows under one prefix. Reading or replacing a row costs one Map lookup; only adding or deleting a key updates
@@ -15,11 +15,11 @@ interface Prefix {
 
 export class RowTable implements Table<string> {
   readonly #prefixes = new Map<string, Prefix>();
-  readonly #kind: ValueKind<string>;
-  readonly #footprints = new Footprints();
+  readonly #kind: ValueCodec<string>;
+  readonly #footprints = new FootprintTotals();
   #sum = 0;
 
-  constructor(kind: ValueKind<string>) {
+  constructor(kind: ValueCodec<string>) {
     this.#kind = kind;
   }
 

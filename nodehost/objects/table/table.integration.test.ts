@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { ROW_KIND } from "../state/stored-object.js";
+import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
 import { ObjectTable } from "./object-table.js";
 import { type Entry, latin1Of, type Table } from "./port.js";
@@ -25,7 +25,7 @@ async function onDisk(t: TestContext): Promise<Opened> {
   const directory = await tempDir();
   const open = () => DiskStore.open(directory, new SlotCache(50_000), () => assert.fail("damaged"));
   let store = await open();
-  let table = store.table(ROW_KIND);
+  let table = store.table(ROW_CODEC);
   let writing = Promise.resolve();
   t.after(() => writing.then(() => store.close()));
   const stir = async (choice: number): Promise<void> => {
@@ -35,16 +35,17 @@ async function onDisk(t: TestContext): Promise<Opened> {
     await writing;
     await store.close();
     store = await open();
-    table = store.table(ROW_KIND);
+    table = store.table(ROW_CODEC);
   };
   return { table: () => table, stir };
 }
 
 const KINDS: Record<string, (t: TestContext) => Opened | Promise<Opened>> = {
-  "of rows in memory": () => inMemory(new RowTable(ROW_KIND)),
+  "of rows in memory": () => inMemory(new RowTable(ROW_CODEC)),
   "of objects in memory": () => {
-    const hashEncoded = (prefix: string, key: string, bytes: Uint8Array) => ROW_KIND.hash(prefix, key, latin1Of(bytes));
-    return inMemory(new ObjectTable({ ...ROW_KIND, hashEncoded }, new SlotCache(50_000)));
+    const hashEncoded = (prefix: string, key: string, bytes: Uint8Array) =>
+      ROW_CODEC.hash(prefix, key, latin1Of(bytes));
+    return inMemory(new ObjectTable({ ...ROW_CODEC, hashEncoded }, new SlotCache(50_000)));
   },
   "on disk": onDisk,
 };
@@ -85,7 +86,7 @@ for (const [name, open] of Object.entries(KINDS)) {
       for (let i = 0; i < 300; i++) change(round < 14 ? 2 : 9);
       assert.equal(
         await hash,
-        entries.reduce((sum, e) => (sum + ROW_KIND.hash(e.prefix, e.key, e.value)) | 0, 0),
+        entries.reduce((sum, e) => (sum + ROW_CODEC.hash(e.prefix, e.key, e.value)) | 0, 0),
       );
       const lines = Array.from(view, (entry) => lineOf({ ...entry, value: latin1Of(entry.value) }));
       assert.deepEqual([view.length, lines.sort()], [entries.length, entries.map(lineOf).sort()]);

@@ -25,7 +25,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { EffectHost } from "../run/effect-host.js";
-import { activityOfTask, isAwaitedVersionAvailable, newerObjectReason } from "../run/gate.js";
+import { activityOfTask, isAwaitedVersionAvailable, objectVersionBlockReason } from "../run/gate.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import {
   dueExpiryOf,
@@ -130,7 +130,7 @@ export class Expirer {
 
   #isTooNew(stored: StoredObject | undefined): boolean {
     const definition = stored && this.#replica.machine.definitions.get(stored.type);
-    return definition !== undefined && newerObjectReason("expiry", stored, definition) !== undefined;
+    return definition !== undefined && objectVersionBlockReason("expiry", stored, definition) !== undefined;
   }
 
   /** Gives an expired object's overdue tasks priority over those of other objects. */

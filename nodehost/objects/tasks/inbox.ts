@@ -8,7 +8,7 @@ import { invalid } from "../../../shared/input/arguments.js";
 import type { BackpressureTarget, DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { pickOverloadedTargets, SenderKind, type WaitList } from "../run/backpressure.js";
+import { type BlockedTasks, pickOverloadedTargets, SenderKind } from "../run/backpressure.js";
 import { mayRun, splitRefusalError } from "../run/gate.js";
 import { heapHint } from "../run/heap-budgets.js";
 import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
@@ -31,11 +31,11 @@ const BACKLOG_FACTOR = 3;
 
 export class Inbox {
   readonly #replica: ReplicaPort;
-  readonly #waiting: WaitList;
+  readonly #waiting: BlockedTasks;
   #closed: readonly BackpressureTarget[] = [];
   #closedUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(replica: ReplicaPort, waiting: WaitList) {
+  constructor(replica: ReplicaPort, waiting: BlockedTasks) {
     this.#replica = replica;
     this.#waiting = waiting;
   }

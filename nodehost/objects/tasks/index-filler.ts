@@ -8,14 +8,14 @@ import { justAfter } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, stateOf } from "../run/application.js";
 import { checksumsOf, declarationOf } from "../run/declarations.js";
-import { newerObjectReason } from "../run/gate.js";
+import { objectVersionBlockReason } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import {
   declareEntry,
   INDEX_FAILURE_MARKER,
   type IndexPage,
-  indexBuildEntry,
   indexPageEntry,
+  legacyIndexBuildEntry,
 } from "../state/data-changes.js";
 import { type IndexSet, isDeclared, isSameIndex, type StoredIndex } from "../state/index-sets.js";
 import { supersedesIndexes } from "../state/shard-data.js";
@@ -128,7 +128,7 @@ export class IndexBuilder {
     const declared = { type, ...declarationOf(definition, level) };
     const state = data.indexes.get(type);
     if (supersedesIndexes(declared, state))
-      return { entry: indexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
+      return { entry: legacyIndexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
     if (state?.next === undefined || state.version !== version) return undefined;
     const keys = data.tables.objects.keys(type, { from: state.next }, PAGE.objects);
     const page = this.#page(definition, keys, data.indexesOf(type), true);
@@ -141,7 +141,7 @@ export class IndexBuilder {
         values: values.map((value) => (value.startsWith(INDEX_FAILURE_MARKER) ? "" : value)),
       };
     });
-    return { entry: indexBuildEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
+    return { entry: legacyIndexBuildEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
   }
 
   /**
@@ -163,7 +163,7 @@ export class IndexBuilder {
       const stored = machine.find(definition.name, key);
       const state = () => stateOf(stored, definition, machine.level);
       const values =
-        newerObjectReason("upkeep", stored, definition) === undefined
+        objectVersionBlockReason("upkeep", stored, definition) === undefined
           ? this.#application.indexValues(definition, { key, state, reports }, names)
           : names.map(() => `${INDEX_FAILURE_MARKER}the newer version ${stored?.version} wrote it`);
       objects.push({ key, revision: stored?.revision ?? 0, values });

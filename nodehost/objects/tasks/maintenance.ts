@@ -15,7 +15,7 @@ import { recountEntry, sweepEntry } from "../state/data-changes.js";
 import { IndexBuilder } from "./index-filler.js";
 
 /** Rows that an import has uploaded for a collection are discarded as abandoned when their last part is this old. */
-export const STAGED_MS = 3_600_000;
+export const STAGED_ROWS_TTL_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
 const FULL_POLL_MS = 1_000;
 const STAGED_PER_ENTRY = 1_000;
@@ -69,7 +69,7 @@ export class Maintenance {
     const { machine, env } = this.#replica;
     const { data } = machine;
     if (env.now() < this.#searchMs) return [];
-    const oldestMs = shardTime(this.#replica) - STAGED_MS;
+    const oldestMs = shardTime(this.#replica) - STAGED_ROWS_TTL_MS;
     const abandoned = data.stagedIds(STAGED_PER_ENTRY).filter((id) => (data.staged(id)?.timeMs ?? 0) < oldestMs);
     if (abandoned.length === 0) this.#searchMs = env.now() + STAGED_POLL_MS / 2;
     return abandoned;

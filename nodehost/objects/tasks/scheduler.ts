@@ -8,7 +8,7 @@
 
 import type { Delay } from "../../../shared/objects/operations.js";
 import { BackgroundJob } from "../run/background-job.js";
-import type { WaitList } from "../run/backpressure.js";
+import type { BlockedTasks } from "../run/backpressure.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { Executor } from "../run/executor.js";
 import { activityOfTask, conditionBlocks, expiredWaitMessage, mayRun } from "../run/gate.js";
@@ -37,7 +37,7 @@ export interface TaskSchedulerDeps {
   readonly election: RunnerElection;
   readonly executor: Executor;
   readonly crashGuard: CrashGuard;
-  readonly waiting: WaitList;
+  readonly waiting: BlockedTasks;
   readonly expirer: Expirer;
 }
 

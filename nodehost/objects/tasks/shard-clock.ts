@@ -27,7 +27,7 @@ const POLL_MS = 5_000;
  */
 const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
 /** A shard whose time is further ahead of the hosts than this logs a warning, and shows it in its status. */
-export const NOTABLE_AHEAD_MS = 10_000;
+export const CLOCK_AHEAD_WARNING_MS = 10_000;
 const WARN_EVERY_MS = 3_600_000;
 
 /** How far the committed time of the shard is ahead of this host's; 0 if it is not, or if that is not known. */
@@ -71,7 +71,7 @@ export class ShardClock {
     const { bytes, timeMs } = machine.answers;
     const isSweepDue = bytes > IDLE_ANSWERS.bytes && now - timeMs >= IDLE_ANSWERS.ms && this.#replica.knowsTime();
     if (ahead <= COMMIT_MS && !isSweepDue) return POLL_MS;
-    if (ahead > NOTABLE_AHEAD_MS && env.now() >= this.#nextWarningMs) {
+    if (ahead > CLOCK_AHEAD_WARNING_MS && env.now() >= this.#nextWarningMs) {
       this.#nextWarningMs = env.now() + WARN_EVERY_MS;
       const text = "the time of a shard's objects is ahead of the hosts, and runs slower until they have caught up";
       env.logger.warn({ shardId, aheadMs: ahead }, text);

@@ -9,7 +9,7 @@ import type { Timers } from "../../../shared/env/env.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "../../../shared/files/port.js";
 import { type DiskAccess, failure, SimHandle, type SimOperationKind } from "./sim-handle.js";
 import {
-  applyNames,
+  applyNameChange,
   type NameChange,
   SIM_BLOCK_BYTES,
   SimDirectory,
@@ -96,7 +96,7 @@ export class SimDisk implements Files {
     const losses: SimLosses = { lostBlocks: 0, tornBlocks: 0, lostNames: 0 };
     this.kill();
     for (const change of this.#unsynced) {
-      if (random() < 0.5) applyNames(change, "durable");
+      if (random() < 0.5) applyNameChange(change, "durable");
       else losses.lostNames += 1;
     }
     this.#unsynced = [];
@@ -284,7 +284,7 @@ export class SimDisk implements Files {
 
   #settleNames(directory: SimDirectory, mark: number): void {
     const done = (change: NameChange) => change.home === directory && change.mark <= mark;
-    for (const change of this.#unsynced) if (done(change)) applyNames(change, "durable");
+    for (const change of this.#unsynced) if (done(change)) applyNameChange(change, "durable");
     this.#unsynced = this.#unsynced.filter((change) => !done(change));
   }
 
@@ -349,7 +349,7 @@ export class SimDisk implements Files {
   #change(home: SimDirectory, parts: NameChange["parts"]): void {
     this.#mark += 1;
     const change = { home, mark: this.#mark, parts };
-    applyNames(change, "names");
+    applyNameChange(change, "names");
     this.#unsynced.push(change);
   }
 

@@ -233,7 +233,7 @@ export interface NameChange {
 }
 
 /** Applies a change to the visible entries (`names`) or to the durable entries of the directories that it affects. */
-export function applyNames(change: NameChange, which: "names" | "durable"): void {
+export function applyNameChange(change: NameChange, which: "names" | "durable"): void {
   for (const { directory, name, entry } of change.parts) {
     if (entry === undefined) directory[which].delete(name);
     else directory[which].set(name, entry);

@@ -3,7 +3,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { entriesOf } from "../../../shared/raft/block.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
-import { BOOTSTRAP, generator, hardStateOf, LogModel, logText, makeBlock, makeSnapshot, Workload } from "./support.js";
+import {
+  BOOTSTRAP,
+  hardStateOf,
+  LogModel,
+  logText,
+  makeBlock,
+  makeSnapshot,
+  seededRandomFunction,
+  Workload,
+} from "./support.js";
 
 /** An implementation that can be closed and opened again. */
 export interface LogDbUnderTest {
@@ -325,7 +334,7 @@ function order(each: Each): void {
 function randomRuns(each: Each): void {
   each("holds what a model holds, over random appends and restarts", async (open) => {
     for (let seed = 1; seed <= 3; seed++) {
-      const random = generator(seed);
+      const random = seededRandomFunction(seed);
       const model = new LogModel();
       let db = await open();
       // Each run continues with the log of the previous one, whose replicas are removed first.

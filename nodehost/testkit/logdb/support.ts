@@ -11,7 +11,7 @@ import type { BootstrapRecord, LogDb, LogUpdate, ReplicaKey } from "../../logdb/
 import { seededRandom } from "../seeded-random.js";
 
 /** Returns a function that generates random numbers in [0, 1), which depend only on the seed. */
-export function generator(seed: number): () => number {
+export function seededRandomFunction(seed: number): () => number {
   return seededRandom(seed).next;
 }
 

@@ -3,7 +3,7 @@ import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ConnectionCloseReason } from "../../transport/connection.js";
 import { FRAME_HEADER_BYTES } from "../../transport/frame.js";
-import { Lane, PEER_ANSWERED, readHello, toOpError, writeHello } from "../../transport/hello.js";
+import { Lane, PEER_ERROR_PREFIX, readHello, toOpError, writeHello } from "../../transport/hello.js";
 import type { Hello } from "../../transport/port.js";
 import type { SimStation } from "./sim-world.js";
 
@@ -22,7 +22,7 @@ export function simulateHandshake(
     remote.core.counters.refusedConnections += 1;
     const error = toOpError(cause);
     remote.core.refused(ours.hostId, error, false);
-    return { error: new OpError(error.code, `${PEER_ANSWERED}${error.message}`), refusedBy: "peer" };
+    return { error: new OpError(error.code, `${PEER_ERROR_PREFIX}${error.message}`), refusedBy: "peer" };
   }
   try {
     local.core.admit(theirs);

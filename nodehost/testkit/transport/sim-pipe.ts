@@ -20,7 +20,7 @@ export interface PipeNetwork extends Delays {
 }
 
 /** Receives the events of one end of a simulated snapshot connection. */
-export interface PipeOwner {
+export interface PipeListener {
   frame(kind: number, frame: Uint8Array): void;
   drained(): void;
   closed(error: OpError): void;
@@ -30,7 +30,7 @@ export interface PipeOwner {
 export interface PipeSide {
   readonly core: TransportCore;
   readonly address: string;
-  readonly owner: PipeOwner;
+  readonly owner: PipeListener;
 }
 
 /** One end of a simulated connection for a snapshot stream. */

@@ -119,7 +119,7 @@ export function numberOf(message: WireMessage): number {
 }
 
 /** A message that a `Recorder` has received, with its sender. */
-export interface Received {
+export interface RecordedMessage {
   readonly from: Hello;
   readonly message: WireMessage;
   readonly durableSequence: number;
@@ -129,7 +129,7 @@ type Store = TransportHandler["onSnapshot"];
 
 /** A handler that records all events. `until` waits for a condition on them. */
 export class Recorder implements TransportHandler {
-  readonly received: Received[] = [];
+  readonly received: RecordedMessage[] = [];
   readonly hellos: Hello[] = [];
   /** `after` is the number of messages received before the pulse. */
   readonly pulses: { readonly from: Hello; readonly pulse: HostPulse; readonly after: number }[] = [];

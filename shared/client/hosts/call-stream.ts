@@ -44,7 +44,7 @@ import {
   type PackedCall,
   type Settler,
   type SingleCall,
-  type SingleTransport,
+  type SingleCallHandlers,
   type StreamCallRequest,
   singleToWire,
 } from "./open-calls.js";
@@ -220,7 +220,12 @@ export class CallStream {
   }
 
   /** Sends a call. Rejects with an OpError whose `outcome` says whether the call had an effect. */
-  ask<T>(shardId: ShardId, question: StreamCallRequest, limit: CallLimit, transport: SingleTransport<T>): Promise<T> {
+  ask<T>(
+    shardId: ShardId,
+    question: StreamCallRequest,
+    limit: CallLimit,
+    transport: SingleCallHandlers<T>,
+  ): Promise<T> {
     if (question.objectCall && !this.#takesBlocks) return Promise.reject(new OldHostError(this.#connection.address));
     return new Promise<T>((resolve, reject) => {
       const call = createSingleCall(shardId, question, { resolve, reject }, limit);

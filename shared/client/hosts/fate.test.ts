@@ -5,19 +5,20 @@ import {
   type AttemptState,
   type BlockingCall,
   decideAttemptAction,
-  type HostState,
+  type HostLivenessState,
   holdUntilMs,
   NEVER,
 } from "./fate.js";
 
-const HEALTHY: HostState = { isSilent: false, blockedFromMs: NEVER, blockedToMs: NEVER, pausedMs: NEVER };
-const gone = (nowMs: number): HostState => ({ ...HEALTHY, isSilent: nowMs >= 2_000 });
-const frozen = (nowMs: number): HostState => ({ ...gone(nowMs), blockedFromMs: 750, blockedToMs: nowMs });
-const recovered = (nowMs: number): HostState => (nowMs < 4_000 ? frozen(nowMs) : { ...frozen(4_000), isSilent: false });
-const paused = (nowMs: number): HostState => ({ ...HEALTHY, pausedMs: Math.min(nowMs, 5_000) });
+const HEALTHY: HostLivenessState = { isSilent: false, blockedFromMs: NEVER, blockedToMs: NEVER, pausedMs: NEVER };
+const gone = (nowMs: number): HostLivenessState => ({ ...HEALTHY, isSilent: nowMs >= 2_000 });
+const frozen = (nowMs: number): HostLivenessState => ({ ...gone(nowMs), blockedFromMs: 750, blockedToMs: nowMs });
+const recovered = (nowMs: number): HostLivenessState =>
+  nowMs < 4_000 ? frozen(nowMs) : { ...frozen(4_000), isSilent: false };
+const paused = (nowMs: number): HostLivenessState => ({ ...HEALTHY, pausedMs: Math.min(nowMs, 5_000) });
 
 type Case = Partial<AttemptState & BlockingCall> & {
-  readonly host?: (nowMs: number) => HostState;
+  readonly host?: (nowMs: number) => HostLivenessState;
   readonly progressUntilMs?: number;
 };
 

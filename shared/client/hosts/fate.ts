@@ -39,7 +39,7 @@ export interface AttemptState {
 }
 
 /** What the client has observed about the responsiveness of an attempt's host, and about pauses of its own process. */
-export interface HostState {
+export interface HostLivenessState {
   /** The host does not answer pings, and the caller can use other hosts. */
   readonly isSilent: boolean;
   /** The most recent period in which the host's process existed but did not answer. */
@@ -58,7 +58,7 @@ export interface HostState {
  */
 export function decideAttemptAction(
   attempt: AttemptState,
-  host: HostState,
+  host: HostLivenessState,
   progressMs: number,
   nowMs: number,
 ): AttemptDecision {

@@ -11,7 +11,7 @@
  */
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { type HostState, NEVER } from "./fate.js";
+import { type HostLivenessState, NEVER } from "./fate.js";
 import { CONNECT_MS, HEALTHY_RESPONSE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
 
 const TICK_MS = 250;
@@ -93,7 +93,7 @@ export class Liveness {
     return () => this.#heard !== heard && !this.#isSilent;
   }
 
-  get state(): HostState {
+  get state(): HostLivenessState {
     const nowMs = this.#env.now();
     return {
       isSilent: this.#isSilent && this.#onSilent !== undefined,

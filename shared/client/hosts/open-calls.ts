@@ -114,7 +114,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   progressMs = NEVER;
   readonly parent: RepeatableCall | undefined;
   /** How the call is sent and its answer is converted. Undefined for a call in a block. */
-  transport: SingleTransport | undefined;
+  transport: SingleCallHandlers | undefined;
   /** Removes the listener from the caller's signal. */
   release: (() => void) | undefined;
   isSent = false;
@@ -227,7 +227,7 @@ function wireTimeoutOf(endMs: number, nowMs: number): number {
 }
 
 /** How a `SingleCall` converts its answer, and how it is sent if it is too large for the call stream. */
-export interface SingleTransport<T = unknown> {
+export interface SingleCallHandlers<T = unknown> {
   readonly convert: (answer: AnswerSent) => T;
   /** Set for a call that is too large for the stream. It waits in the same queue, and then calls this function. */
   readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<AnswerSent>) | undefined;

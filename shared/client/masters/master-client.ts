@@ -35,12 +35,12 @@ import { DetailedMasterCalls } from "./master-detailed.js";
 import {
   auditAndDryRunFields,
   auditRequestFields,
-  idOfShard,
-  idsOfShards,
   ignoreMastersUnavailable,
   MasterLink,
   POLL_MS,
   pollCallOptions,
+  resolveShardRef,
+  resolveShardRefs,
 } from "./master-link.js";
 import {
   checkChangeOptions,
@@ -148,7 +148,7 @@ export class MasterClient {
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
   ): Promise<MastersPlan> {
     const ask = this.#link.ask(options, MASTER_OPTION_NAMES.plan);
-    const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
+    const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
     const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
     return {
       actions: reply.actions.map((action) => pick(action, "shardId", "hostId", "kind", "reason")),
@@ -203,12 +203,12 @@ export class MasterClient {
   /** Returns one shard. Rejects with DL_ERR_SHARD_NOT_FOUND. */
   async shard(shard: ShardRef, options?: ClientCallOptions): Promise<ManagedShard> {
     const ask = this.#link.ask(options);
-    return shardFromWire(await ask(MASTER_SERVICE.getShard, { shardId: await idOfShard(ask, shard) }));
+    return shardFromWire(await ask(MASTER_SERVICE.getShard, { shardId: await resolveShardRef(ask, shard) }));
   }
 
   /** Resolves the name of a shard to its id. Rejects with DL_ERR_SHARD_NOT_FOUND; an id is not looked up. */
   async shardId(shard: ShardRef, options?: ClientCallOptions): Promise<ShardId> {
-    return await idOfShard(this.#link.ask(options), shard);
+    return await resolveShardRef(this.#link.ask(options), shard);
   }
 
   /** Returns all shards, sorted by id. */
@@ -263,7 +263,11 @@ export class MasterClient {
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeShard);
-    const request = { ...changeOf(options), shardId: await idOfShard(ask, shard), revision: options.revision ?? 0 };
+    const request = {
+      ...changeOf(options),
+      shardId: await resolveShardRef(ask, shard),
+      revision: options.revision ?? 0,
+    };
     return (await ask(MASTER_SERVICE.updateShard, request)).plan;
   }
 
@@ -325,7 +329,7 @@ export class MasterClient {
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
     checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.scrub);
     const ask = this.#link.ask(pollCallOptions(options));
-    const shardIds = await idsOfShards(ask, options?.shards, "compare all");
+    const shardIds = await resolveShardRefs(ask, options?.shards, "compare all");
     const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditRequestFields(options) });
     return await this.#link.until(options, async () => {
       const now = await ask(MASTER_SERVICE.scrub, { progressOnly: true });
@@ -348,7 +352,7 @@ export class MasterClient {
   /** Lets the replicas of a shard that `scrub` has quarantined run again. Resolves to their ids. */
   async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.audit);
-    const request = { shardId: await idOfShard(ask, shard), ...auditRequestFields(options) };
+    const request = { shardId: await resolveShardRef(ask, shard), ...auditRequestFields(options) };
     return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
   }
 
@@ -358,7 +362,7 @@ export class MasterClient {
    */
   async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.recover);
-    const ids = await idsOfShards(
+    const ids = await resolveShardRefs(
       ask,
       options.shards?.map(({ shard }) => shard),
       "recover all that have lost their quorum",
@@ -459,7 +463,7 @@ export class MasterClient {
    */
   async splitShard(shard: ShardRef, options?: SplitShardOptions): Promise<ShardSplit> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.splitShard);
-    const shardId = await idOfShard(ask, shard);
+    const shardId = await resolveShardRef(ask, shard);
     const request = { shardId, allowPause: options?.allowPause === true, ...auditAndDryRunFields(options) };
     return {
       shardId,
@@ -630,7 +634,7 @@ export class MasterClient {
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
   ): Promise<readonly MasterOperation[]> {
     const ask = this.#link.ask(options, MASTER_OPTION_NAMES.operations);
-    const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
+    const shardId = options?.shard === undefined ? 0 : await resolveShardRef(ask, options.shard);
     const request = { includeFinished: options?.finished === true, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
   }
@@ -675,7 +679,7 @@ export class MasterClient {
   }
 
   async #hold(ask: CallMasters, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
-    const shardId = await idOfShard(ask, shard);
+    const shardId = await resolveShardRef(ask, shard);
     const { holdUntilMs } = await ask(MASTER_SERVICE.holdShard, { shardId, ...hold });
     return { shardId, holdUntilMs };
   }

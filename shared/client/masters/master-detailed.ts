@@ -19,7 +19,13 @@ import {
   membersToWire,
   shardFromWire,
 } from "./index.js";
-import { auditAndDryRunFields, idOfShard, idsOfShards, type MasterLink, pollCallOptions } from "./master-link.js";
+import {
+  auditAndDryRunFields,
+  type MasterLink,
+  pollCallOptions,
+  resolveShardRef,
+  resolveShardRefs,
+} from "./master-link.js";
 import { checkCount, MASTER_OPTION_NAMES } from "./master-options.js";
 import type {
   BackupStatus,
@@ -122,7 +128,7 @@ export class DetailedMasterCalls {
   /** Deletes a shard. `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.order);
-    const shardId = await idOfShard(ask, shard);
+    const shardId = await resolveShardRef(ask, shard);
     const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...auditAndDryRunFields(options) });
     return { shardId, deleted, plan };
   }
@@ -134,7 +140,7 @@ export class DetailedMasterCalls {
   ): Promise<ReplicaMove & Readonly<{ shardId: ShardId; replicaId: number }>> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.moveReplica);
     const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
-    const shardId = await idOfShard(ask, shard);
+    const shardId = await resolveShardRef(ask, shard);
     const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunFields(options) };
     return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
   }
@@ -148,7 +154,7 @@ export class DetailedMasterCalls {
     this.#link.change(options, { ...MASTER_OPTION_NAMES.order, ...MASTER_OPTION_NAMES.wait });
     const ask = this.#link.ask(pollCallOptions(options));
     const [hostId = ""] = await hostIdsOf(ask, [host]);
-    const shardId = await idOfShard(ask, shard);
+    const shardId = await resolveShardRef(ask, shard);
     const { replicaId, leads, plan } = await ask(MASTER_SERVICE.moveLeader, {
       shardId,
       hostId,
@@ -172,7 +178,7 @@ export class DetailedMasterCalls {
     options: RestoreShardsOptions,
   ): Promise<RescuePlan<Readonly<{ index: number; exportedAtMs: number }>>> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.restore);
-    const shardIds = await idsOfShards(ask, options.shards, "restore all that are lost");
+    const shardIds = await resolveShardRefs(ask, options.shards, "restore all that are lost");
     const reply = await ask(MASTER_SERVICE.restoreShards, {
       directory: options.from,
       shardIds,
@@ -194,7 +200,7 @@ export class DetailedMasterCalls {
     const { shards = 0, existingShards = [] } = options;
     if (shards !== "auto") checkCount("shards", options.shards, 1);
     const app = appNameForStorage(options.app, options.storage);
-    const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
+    const shardIds = await Promise.all(existingShards.map((shard) => resolveShardRef(ask, shard)));
     const members = membersToWire(options);
     const count = shards === "auto" ? { defaulted: [...members.defaulted, "shards"] } : { shards };
     const request = { name, app, ...members, ...count, shardIds, dryRun: options.dryRun === true };

@@ -91,20 +91,20 @@ export async function ignoreMastersUnavailable<T>(poll: () => Promise<T>): Promi
 }
 
 /** Returns the id of a shard that is given by id or by name. Only a string is looked up on the masters. */
-export async function idOfShard(ask: CallMasters, shard: ShardRef): Promise<ShardId> {
+export async function resolveShardRef(ask: CallMasters, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await shardIdOf(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
   throw invalid(`shard is ${shard}, expected an id or a name`);
 }
 
 /** Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". */
-export async function idsOfShards(
+export async function resolveShardRefs(
   ask: CallMasters,
   shards: readonly ShardRef[] | undefined,
   all: string,
 ): Promise<ShardId[]> {
   if (shards?.length === 0) throw invalid(`shards is empty: name at least one shard, or leave it out to ${all}`);
-  return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));
+  return await Promise.all((shards ?? []).map((shard) => resolveShardRef(ask, shard)));
 }
 
 /** Returns the fields of a request that record the reason and the author of a change in the masters' history. */

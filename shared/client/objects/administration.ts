@@ -10,7 +10,7 @@ import {
   type FailureReport,
   type ObjectInspection,
   type ObjectRecord,
-  type TaskRepair,
+  type TaskRepairRequest,
   type TaskSelection,
 } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
@@ -19,11 +19,11 @@ import {
   checkChangesOptions,
   explainOldHost,
   Feed,
+  type FeedKeyspaceAccess,
   type FeedOptions,
-  type FeedPort,
   type RecordBatch,
 } from "./feed.js";
-import { type KeyedShards, type SendWithId, withRetryAfterSplit, writePage } from "./import-route.js";
+import { type KeyspaceShardLookup, type SendWithId, withRetryAfterSplit, writePage } from "./import-route.js";
 import { type ClientConnections, findFailures, inspectObject } from "./inspect.js";
 import { askEachShard, readShardPages } from "./successors.js";
 import {
@@ -37,9 +37,9 @@ import {
 } from "./transfer.js";
 
 /** How the shards of one keyspace are reached. */
-export interface AdministrationParts extends KeyedShards {
+export interface AdministrationParts extends KeyspaceShardLookup {
   links(): ClientConnections;
-  feed(): Promise<FeedPort>;
+  feed(): Promise<FeedKeyspaceAccess>;
   /** Returns the hosts' wall-clock time in milliseconds since 1970. The method is absent if there are no hosts. */
   time?(): number;
   shardIds(): Promise<readonly ShardId[]>;
@@ -191,7 +191,7 @@ export class Administration {
 
   async #amend(
     selection: TaskSelection,
-    action: TaskRepair["action"],
+    action: TaskRepairRequest["action"],
     options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
   ): Promise<AmendedCounts> {
     const { type, key, name, ...otherFields } = selection;
@@ -201,7 +201,7 @@ export class Administration {
     if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
-    const amend = async (shardId: ShardId, from: TaskRepair["from"]) => {
+    const amend = async (shardId: ShardId, from: TaskRepairRequest["from"]) => {
       const page = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
       return { page, next: page.next };
     };

@@ -57,7 +57,7 @@ interface OpenId {
  * One command, across all its call ids. As a `Settler` it receives the outcome of the attempts under the current id.
  */
 class Command<T> implements Settler<T> {
-  readonly #ids: CallIds;
+  readonly #ids: CallIdAllocator;
   readonly #shardId: ShardId;
   readonly #send: SendCommand<T>;
   readonly #endMs: number;
@@ -66,7 +66,7 @@ class Command<T> implements Settler<T> {
   #resolve: ((answer: T) => void) | undefined;
   #reject: ((error: unknown) => void) | undefined;
 
-  constructor(ids: CallIds, shardId: ShardId, timeoutMs: number, send: SendCommand<T>) {
+  constructor(ids: CallIdAllocator, shardId: ShardId, timeoutMs: number, send: SendCommand<T>) {
     this.#ids = ids;
     this.#shardId = shardId;
     this.#send = send;
@@ -111,7 +111,7 @@ class Command<T> implements Settler<T> {
 }
 
 /** Creates the call ids of one client's commands, and tracks which ids are finished and what time each shard has. */
-export class CallIds {
+export class CallIdAllocator {
   readonly #client: string;
   readonly #time: () => number;
   readonly now: () => number;

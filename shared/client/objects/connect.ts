@@ -34,9 +34,9 @@ import { ShardClient } from "../shards/shard-client.js";
 import { ShardRegistry } from "../shards/shard-registry.js";
 import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
-import { CallIds } from "./call-ids.js";
+import { CallIdAllocator } from "./call-ids.js";
 import { createFollowTransport, createShardFinders, withPagePrefetch } from "./data-calls.js";
-import { existsAsCaller, isListed, readExistsCallerOption } from "./exists.js";
+import { existsAsCaller, existsByListing, readExistsCallerOption } from "./exists.js";
 import { createIndexRetrySchedule } from "./find-wait.js";
 import { deriveIdempotentClientIds } from "./idempotency-key.js";
 import type { ClientConnections } from "./inspect.js";
@@ -131,7 +131,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #successors: FindSplitSuccessors;
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
-  readonly #ids: CallIds;
+  readonly #ids: CallIdAllocator;
   readonly #route: Route;
   readonly #keyspace = (): string | undefined => this.#slots.keyspace;
   readonly #transport: HandleTransport = {
@@ -195,7 +195,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     this.#timeoutMs = timeoutMs;
     this.#route = new Route(this.#shards, timeoutMs);
     const { now, random } = clientEnvOf(registry.access);
-    this.#ids = new CallIds(() => registry.time(), now, random.uuid());
+    this.#ids = new CallIdAllocator(() => registry.time(), now, random.uuid());
   }
 
   /** Resolves when all shards are known. @internal */
@@ -240,7 +240,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     for (;;) {
       const shardId = await this.#shardOf(key);
       try {
-        return await isListed(key, (range) =>
+        return await existsByListing(key, (range) =>
           this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit),
         );
       } catch (error) {

@@ -7,7 +7,7 @@ import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import { ReadAhead } from "./page-window.js";
+import { RowPagePrefetcher } from "./page-window.js";
 import { askEachShard, NO_SUCCESSORS } from "./successors.js";
 
 /** Sends calls to the shards of one keyspace and opens watches on them, optionally in the name of a user. */
@@ -60,7 +60,7 @@ export function createFollowTransport(route: DataRoute, shardOf: (key: string) =
  * because it would have to keep the pages of all its slow readers in memory.
  */
 export function withPagePrefetch({ page, watch }: FollowTransport): FollowTransport {
-  const ahead = new ReadAhead<FollowedPage>();
+  const ahead = new RowPagePrefetcher<FollowedPage>();
   return {
     page(request, signal) {
       if (request.last !== undefined) return page(request, signal);

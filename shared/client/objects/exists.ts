@@ -49,7 +49,7 @@ const PAGE_KEYS = 8;
 const HIGHEST = "\uffff";
 
 /** True if the object with this key exists. It finds that out by listing keys, starting just before `key`. */
-export async function isListed(key: string, list: List): Promise<boolean> {
+export async function existsByListing(key: string, list: List): Promise<boolean> {
   for (let after = before(key); ; ) {
     const keys = await list({ limit: PAGE_KEYS, ...(after === "" ? {} : { after }) });
     const reached = keys.find((listed) => listed >= key);

@@ -17,11 +17,11 @@ const VERSION = 1;
  * The reader's position in each shard's change log. The map is keyed by the shard's first slot, so that the children of
  * a split find the position of their parent.
  */
-export type Positions = Map<number, Uint8Array>;
+export type FeedPositions = Map<number, Uint8Array>;
 
 type Types = readonly string[] | undefined;
 
-export function encodeCursor(positions: Positions, types: Types = []): string {
+export function encodeCursor(positions: FeedPositions, types: Types = []): string {
   const w = new ValueWriter().u8(VERSION).varint(types.length);
   for (const type of types) w.text(type);
   w.varint(positions.size);
@@ -33,7 +33,7 @@ export function encodeCursor(positions: Positions, types: Types = []): string {
  * Returns the positions in a cursor. Throws DL_ERR_INVALID_ARGUMENT for an invalid cursor, or DL_ERR_CURSOR_EXPIRED if
  * the cursor has skipped the changes of a type in `wanted`.
  */
-export function decodeCursor(cursor: unknown, wanted: Types): Positions {
+export function decodeCursor(cursor: unknown, wanted: Types): FeedPositions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
   if (types === undefined || positions === undefined) {
     throw invalid(
@@ -47,7 +47,7 @@ export function decodeCursor(cursor: unknown, wanted: Types): Positions {
   );
 }
 
-function read(bytes: Uint8Array): { types?: string[]; positions?: Positions } {
+function read(bytes: Uint8Array): { types?: string[]; positions?: FeedPositions } {
   const r = new ValueReader(bytes);
   try {
     if (r.u8() !== VERSION) return {};

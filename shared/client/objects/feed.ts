@@ -29,7 +29,7 @@ import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import type { DataRoute } from "./data-calls.js";
-import { decodeCursor, encodeCursor, type Positions } from "./feed-cursor.js";
+import { decodeCursor, encodeCursor, type FeedPositions } from "./feed-cursor.js";
 import { ShardFeed } from "./shard-feed.js";
 import type { FindSplitSuccessors } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
@@ -58,7 +58,7 @@ export interface FeedShard {
 }
 
 /** What the change feed needs from its client: access to the shards of one keyspace, and a clock. */
-export interface FeedPort {
+export interface FeedKeyspaceAccess {
   readonly route: DataRoute;
   readonly successors: FindSplitSuccessors;
   /** Aborts when the client is closed. */
@@ -112,10 +112,10 @@ interface LastPage {
  * export. Without it, the batches have only the fields of a `ChangeBatch`.
  */
 export class Feed {
-  readonly #port: FeedPort;
+  readonly #port: FeedKeyspaceAccess;
   readonly #options: FeedOptions;
   readonly #asRecords: boolean;
-  readonly #positions: Positions;
+  readonly #positions: FeedPositions;
   readonly #lastPages = new Map<ShardId, LastPage>();
   readonly #shardFeeds = new Map<ShardId, ShardFeed>();
   readonly #ended = new AbortController();
@@ -125,7 +125,7 @@ export class Feed {
   #shards: readonly FeedShard[] = [];
   #batch = 0;
 
-  constructor(port: FeedPort, options: FeedOptions, asRecords: boolean) {
+  constructor(port: FeedKeyspaceAccess, options: FeedOptions, asRecords: boolean) {
     this.#port = port;
     this.#options = options;
     this.#asRecords = asRecords;

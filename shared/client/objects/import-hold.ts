@@ -23,14 +23,14 @@ export type ObjectName = { readonly type: string; readonly key: string };
  * Access to all shards of the keyspace. This `operate` does not retry on the child shards after a split, so its callers
  * must use `successors`.
  */
-export interface ImportKeyspace {
+export interface ImportKeyspaceAccess {
   shardIds(): Promise<readonly ShardId[]>;
   readonly successors: FindSplitSuccessors;
   readonly operate: CallShardOperation;
 }
 
 export class ImportTimerSuspension {
-  readonly #keyspace: ImportKeyspace;
+  readonly #keyspace: ImportKeyspaceAccess;
   /** Sends operations to the shard that has the import's first object, even if that shard is split meanwhile. */
   readonly #operate: CallShardOperation;
   readonly #shardId: ShardId;
@@ -40,7 +40,7 @@ export class ImportTimerSuspension {
   isSupported = false;
   holdsAll = false;
 
-  constructor(keyspace: ImportKeyspace, operate: CallShardOperation, shardId: ShardId, id: ImportId) {
+  constructor(keyspace: ImportKeyspaceAccess, operate: CallShardOperation, shardId: ShardId, id: ImportId) {
     this.#keyspace = keyspace;
     this.#operate = operate;
     this.#shardId = shardId;

@@ -1,7 +1,7 @@
 /** Collects the result for each object of an import, and names the objects that were skipped. */
-import { type PageResult, RecordResult } from "../../objects/imports.js";
+import { type ImportPageResult, RecordResult } from "../../objects/imports.js";
 import type { EncodedRecord } from "../../objects/operations.js";
-import { isConditional } from "../../objects/revision.js";
+import { hasIfRevision } from "../../objects/revision.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ObjectName } from "./import-hold.js";
 import { nameOf } from "./record-kinds.js";
@@ -25,7 +25,7 @@ export class ImportReport {
   }
 
   /** Records the result of one page, and returns the number of objects that the page has written. */
-  addPage(records: readonly EncodedRecord[], result: PageResult): number {
+  addPage(records: readonly EncodedRecord[], result: ImportPageResult): number {
     const written = countWritten(result);
     this.imported += written;
     if (typeof result === "number" && written > 0) {
@@ -42,7 +42,7 @@ export class ImportReport {
 
   addSkipped(record: EncodedRecord): void {
     const object = { type: record.type, key: record.key };
-    if (isConditional(record)) this.conflicts.push(object);
+    if (hasIfRevision(record)) this.conflicts.push(object);
     else if (this.#onSkipped !== undefined) this.#onSkipped(object);
     else if (++this.#skipped <= NAMES_MAX) this.#names.push(nameOf(object));
   }
@@ -55,6 +55,6 @@ export class ImportReport {
   }
 }
 
-export function countWritten(result: PageResult): number {
+export function countWritten(result: ImportPageResult): number {
   return typeof result === "number" ? result : result.filter((one) => one !== RecordResult.Skipped).length;
 }

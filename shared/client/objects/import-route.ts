@@ -6,7 +6,7 @@
  * original call id, and the successors have inherited the stored answers of their parent.
  */
 import { isOpError } from "../../errors.js";
-import type { PageResult } from "../../objects/imports.js";
+import type { ImportPageResult } from "../../objects/imports.js";
 import { type CallShardOperation, type ImportPage, type Operations, operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
@@ -16,7 +16,7 @@ import { countWritten } from "./import-report.js";
 import type { FindSplitSuccessors } from "./successors.js";
 
 /** Finds the shards of one keyspace: the shard that has a key, and the children of a shard that was split. */
-export interface KeyedShards {
+export interface KeyspaceShardLookup {
   readonly successors: FindSplitSuccessors;
   shardOf(key: string): Promise<ShardId>;
 }
@@ -28,12 +28,13 @@ export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
  * Writes one page of imported records to a shard. If the shard was split, the records are divided among its children.
  */
 export async function writePage(
-  shards: KeyedShards,
+  shards: KeyspaceShardLookup,
   send: SendWithId,
   shardId: ShardId,
   page: ImportPage,
-): Promise<PageResult> {
-  const write = async (to: ShardId) => decodeValue((await send(operationCall(to, "import", page))).value) as PageResult;
+): Promise<ImportPageResult> {
+  const write = async (to: ShardId) =>
+    decodeValue((await send(operationCall(to, "import", page))).value) as ImportPageResult;
   let isUnsure = false;
   try {
     return await write(shardId);
@@ -63,10 +64,10 @@ export async function writePage(
 }
 
 async function storedAnswer(
-  shards: KeyedShards,
+  shards: KeyspaceShardLookup,
   shardId: ShardId,
-  ask: (shardId: ShardId) => Promise<PageResult>,
-): Promise<PageResult> {
+  ask: (shardId: ShardId) => Promise<ImportPageResult>,
+): Promise<ImportPageResult> {
   try {
     return await ask(shardId);
   } catch (error) {
@@ -80,7 +81,7 @@ async function storedAnswer(
  * writing pages. An operation with a key goes to the child that has the key. The other operations only check something
  * against the object definitions, which any child can do.
  */
-export function withRetryAfterSplit(shards: KeyedShards, operate: CallShardOperation): CallShardOperation {
+export function withRetryAfterSplit(shards: KeyspaceShardLookup, operate: CallShardOperation): CallShardOperation {
   const across: CallShardOperation = async (shardId, name, argument) => {
     try {
       return await operate(shardId, name, argument);
@@ -103,7 +104,7 @@ export function withRetryAfterSplit(shards: KeyedShards, operate: CallShardOpera
 }
 
 async function byShard<Item extends { readonly key: string }>(
-  { shardOf }: KeyedShards,
+  { shardOf }: KeyspaceShardLookup,
   items: readonly Item[],
 ): Promise<Map<ShardId, Item[]>> {
   // All keys are looked up at the same moment. Otherwise, during a split, both a shard and its child could get some of

@@ -6,11 +6,11 @@ import {
   type CallShardOperation,
   type EncodedRecord,
   EXPORT_PAGE_LIMITS,
-  type ExportPage,
+  type ExportPageRequest,
   type ImportPage,
 } from "../../objects/operations.js";
 import { encodeValue } from "../../objects/value.js";
-import { PageWindow, ReadAhead } from "./page-window.js";
+import { PageWindow, RowPagePrefetcher } from "./page-window.js";
 import { readShardPages, readShardPagesWithPrefetch } from "./successors.js";
 import { exportShards, importRecords } from "./transfer.js";
 
@@ -34,7 +34,7 @@ function lineOf(t: TestContext, roundTripMs: number, pageMs: number) {
 
 /** Checks that each row comes once, in order. `spanAt` resolves to the number of rows in a page. */
 async function readAll(last: number, spanAt: (after: number, isGuess: boolean) => Promise<number>, onPage = () => {}) {
-  const ahead = new ReadAhead();
+  const ahead = new RowPagePrefetcher();
   let position = 0;
   const read = async (after: number) => {
     const upTo = Math.min(last, after + (await spanAt(after, after !== position)));
@@ -110,7 +110,7 @@ const bytesIn = (records: readonly EncodedRecord[]) => records.reduce((sum, { st
 
 /** Exports four shards, by default with these objects. */
 async function exportOver({ carry }: ReturnType<typeof lineOf>, objects = OBJECTS, stateOf = stateAt): Promise<void> {
-  const operate = async (_: number, __: string, { after, records = 0, bytes = 0 }: ExportPage) => {
+  const operate = async (_: number, __: string, { after, records = 0, bytes = 0 }: ExportPageRequest) => {
     const page: EncodedRecord[] = [];
     for (let at = Number(after ?? -1) + 1, size = 0; at < objects && page.length < records && size < bytes; at++) {
       const state = encodeValue(stateOf(at), "state");

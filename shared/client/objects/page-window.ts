@@ -91,7 +91,7 @@ const STRIDE = 0.95;
  * A page's latency is measured until the reader takes it. So the window of a slow reader stays small, and its rows stay
  * fresh.
  */
-export class ReadAhead<Page extends RowPage> {
+export class RowPagePrefetcher<Page extends RowPage> {
   readonly #window = new PageWindow();
   #ahead: { readonly after: number; readonly page: Promise<Page | undefined>; end(pages: number): void }[] = [];
   /** The numbers of keys that the latest full pages have covered. */

@@ -33,7 +33,7 @@ export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
 };
 
 /** Warns about the record at `place`, such as "record 7", unless the same warning was already given. */
-export type Warn = (place: string, text: string) => void;
+export type WarnAboutRecord = (place: string, text: string) => void;
 
 export function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null;

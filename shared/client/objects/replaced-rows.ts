@@ -5,7 +5,7 @@ import {
   type EncodedRecord,
   REPLY_COUNT_KEY,
 } from "../../objects/operations.js";
-import { isConditional } from "../../objects/revision.js";
+import { hasIfRevision } from "../../objects/revision.js";
 import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
@@ -13,7 +13,7 @@ import { nameOf } from "./record-kinds.js";
  * An imported record that may replace an existing object. `covered` names the collections for which the import has
  * rows, or for which the record states the number of separate rows.
  */
-export interface Replacement {
+export interface ReplacingRecord {
   readonly record: EncodedRecord;
   readonly covered: readonly string[];
 }
@@ -29,14 +29,14 @@ export async function findDataLossWarnings(
     readonly keepWork: boolean;
   },
   shardId: ShardId,
-  replacements: readonly Replacement[],
+  replacements: readonly ReplacingRecord[],
 ): Promise<(string | undefined)[]> {
   const { operate, operateOnce = operate } = operators;
   const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
   const sizes = await operateOnce(shardId, "sizes", { objects, withEffects: true, withReplies: true });
   return replacements.map(({ record, covered }, at) => {
     const kept =
-      operators.keepWork && isConditional(record) ? [...covered, EFFECT_COUNT_KEY, REPLY_COUNT_KEY] : covered;
+      operators.keepWork && hasIfRevision(record) ? [...covered, EFFECT_COUNT_KEY, REPLY_COUNT_KEY] : covered;
     const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !kept.includes(name));
     if (lost.length === 0) return undefined;
     const rows = lost

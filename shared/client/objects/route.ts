@@ -5,7 +5,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { CallerRoute } from "../../web/gateway/route.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
-import type { CallIds } from "./call-ids.js";
+import type { CallIdAllocator } from "./call-ids.js";
 import { createFollowTransport, type DataRoute } from "./data-calls.js";
 
 /** In whose name calls are sent, and what the hosts demand of them. */
@@ -77,7 +77,7 @@ export class Route implements DataRoute {
   }
 
   /** Sends a call that may be a command, with an id from `ids`. */
-  command(ids: CallIds, shardId: ShardId, message: Message, options?: CommandOptions): Promise<ObjectAnswer> {
+  command(ids: CallIdAllocator, shardId: ShardId, message: Message, options?: CommandOptions): Promise<ObjectAnswer> {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
     const signal = options?.signal;
     const names = options?.names;
@@ -117,7 +117,7 @@ function limitOf(timeoutMs: number, signal: AbortSignal | undefined): ClientCall
 }
 
 /** The parts of an `ObjectClient` that the gateway for browser clients uses. */
-export interface BrowserLinks {
+export interface BrowserRouteOptions {
   readonly shards: ShardClient;
   readonly timeoutMs: number;
   shardOf(key: string): Promise<ShardId>;
@@ -128,7 +128,10 @@ export interface BrowserLinks {
  * prefixed with `BROWSER_TYPE_PREFIX`. A host of version 0.2 would ignore the named caller and run the call with the
  * web server's permissions, but it rejects the prefixed type as unknown.
  */
-export function createBrowserUserRoute(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
+export function createBrowserUserRoute(
+  caller: string,
+  { shards, timeoutMs, shardOf }: BrowserRouteOptions,
+): CallerRoute {
   const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_TYPE_PREFIX });
   return {
     call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit),

@@ -22,8 +22,8 @@ import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js"
 import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
-import { PageWindow, ReadAhead } from "./page-window.js";
-import { countMismatchError, isGiven, nameOf, orphanedRecordsError, type Warn } from "./record-kinds.js";
+import { PageWindow, RowPagePrefetcher } from "./page-window.js";
+import { countMismatchError, isGiven, nameOf, orphanedRecordsError, type WarnAboutRecord } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
 /**
@@ -91,7 +91,7 @@ async function* readRows(read: (after: RowKey | undefined) => Promise<readonly E
     const end = rows.at(-1)?.[0];
     return { rows, last, upTo: typeof end === "number" ? end : Number.POSITIVE_INFINITY };
   };
-  const ahead = new ReadAhead<Awaited<ReturnType<typeof numbered>>>();
+  const ahead = new RowPagePrefetcher<Awaited<ReturnType<typeof numbered>>>();
   let [page, bytes]: [EncodedRow[], number] = [[], 0];
   let rows = await read(undefined);
   for (let after = rows.at(-1)?.[0]; after !== undefined; after = rows.at(-1)?.[0]) {
@@ -155,7 +155,7 @@ interface Acceptance {
 export class RowImport {
   readonly #operate: CallShardOperation;
   readonly #writes: boolean;
-  readonly #warn: Warn;
+  readonly #warn: WarnAboutRecord;
   /** The rows whose object's record has not been read yet, by object and then by collection. */
   readonly #ahead = new Map<string, Map<string, Gathered>>();
   /** The collections that have rows in memory. */
@@ -170,7 +170,7 @@ export class RowImport {
   /** The versions of rows that a shard has accepted for a type. */
   readonly #versions = new Set<string>();
 
-  constructor(operate: CallShardOperation, writes: boolean, warn: Warn) {
+  constructor(operate: CallShardOperation, writes: boolean, warn: WarnAboutRecord) {
     this.#operate = operate;
     this.#writes = writes;
     this.#warn = warn;

@@ -9,7 +9,7 @@ import { Mirror } from "../../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { parseBacklogRequest } from "../../objects/feed-backlog.js";
-import { ShardFeed, type SizedPage } from "./shard-feed.js";
+import { ShardFeed, type SizedChangesPage } from "./shard-feed.js";
 
 const Doc = defineObject("doc", {
   initial: () => ({ text: "", views: 0 }),
@@ -112,7 +112,14 @@ const ITEM = { offset: 0, kind: 1, type: "doc", key: "a", name: "", keys: [] };
 test("a backlog stops growing at its bound, and is dropped when a host of 0.7 answers", async () => {
   const page = { changes: [], position: Uint8Array.of(1), isAtEnd: false, bytes: 1 };
   const behind = { ...page, unread: { from: 0, to: 100 } };
-  const answers: SizedPage[] = [behind, page, behind, { ...page, scanned: { items: [ITEM], end: 10 } }, page, page];
+  const answers: SizedChangesPage[] = [
+    behind,
+    page,
+    behind,
+    { ...page, scanned: { items: [ITEM], end: 10 } },
+    page,
+    page,
+  ];
   const requests: string[] = [];
   const feed = new ShardFeed(async ({ scanFrom, backlog }) => {
     requests.push(scanFrom !== undefined ? "scan" : backlog ? `backlog to ${backlog.end}` : "page");

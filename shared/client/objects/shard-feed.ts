@@ -28,17 +28,19 @@ const PART = { itemsMin: 64, itemsMax: 2_000, chars: 128 * 1024 };
 const CHANGE_BYTES = 64;
 
 /** A page of one shard's changes, with its encoded size. */
-export type SizedPage = ChangesPage<EncodedChange> & { readonly bytes: number };
+export type SizedChangesPage = ChangesPage<EncodedChange> & { readonly bytes: number };
 /** Requests one page of changes from the shard. */
-export type RequestPage = (request: BacklogRequest & Pick<ChangesRequest, "position">) => Promise<SizedPage>;
+export type FetchChangesPage = (
+  request: BacklogRequest & Pick<ChangesRequest, "position">,
+) => Promise<SizedChangesPage>;
 
 export class ShardFeed {
-  readonly #request: RequestPage;
+  readonly #request: FetchChangesPage;
   #unread: LogRange | undefined;
   #backlog: Backlog | undefined;
   #scale = 1;
 
-  constructor(request: RequestPage) {
+  constructor(request: FetchChangesPage) {
     this.#request = request;
   }
 
@@ -46,7 +48,7 @@ export class ShardFeed {
    * Reads the next page of changes. `from` is the position that the previous page returned. `backlogBytesMax` limits
    * the heap that a new backlog takes.
    */
-  async read(from: Uint8Array | undefined, backlogBytesMax: number): Promise<SizedPage> {
+  async read(from: Uint8Array | undefined, backlogBytesMax: number): Promise<SizedChangesPage> {
     let position = from;
     if (this.#unread !== undefined) {
       const latest = new BacklogDeduplicator();
@@ -72,7 +74,7 @@ export class ShardFeed {
    * mark) only if a single page delivers all outstanding changes. So pages grow if writers have filled another page
    * while a backlog was delivered, and shrink again when most of their space is unused.
    */
-  #endBacklog(page: SizedPage): SizedPage {
+  #endBacklog(page: SizedChangesPage): SizedChangesPage {
     if (this.#backlog !== undefined && page.unread !== undefined) {
       this.#scale = Math.min(2 * this.#scale, FEED_PAGE_SCALE_MAX);
     } else if (page.bytes < (this.#scale * FEED_PAGE_BYTES) / 4) this.#scale = Math.ceil(this.#scale / 2);
@@ -81,7 +83,7 @@ export class ShardFeed {
   }
 }
 
-function isMostlyStates({ changes, bytes }: SizedPage): boolean {
+function isMostlyStates({ changes, bytes }: SizedChangesPage): boolean {
   return (
     changes.reduce((sum, change) => sum + CHANGE_BYTES + (change.removed ? 0 : change.state.length), 0) > bytes / 2
   );

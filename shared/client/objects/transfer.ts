@@ -5,29 +5,29 @@ import { invalid } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { emitProcessWarning } from "../../objects/call-warnings.js";
 import { TIME_MAX_MS } from "../../objects/define.js";
-import type { ImportMode, PageResult } from "../../objects/imports.js";
+import type { ImportMode, ImportPageResult } from "../../objects/imports.js";
 import {
   type CallShardOperation,
   type EncodedRecord,
   type EncodedTimer,
   EXPORT_PAGE_LIMITS,
-  EXPORT_PAGES_MAX,
+  EXPORT_PAGE_SCALE_MAX,
   type ObjectRecord,
   type ObjectShardStatus,
   sizeOfRowsAndTimers,
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
-import { checkRevision, isConditional } from "../../objects/revision.js";
-import { checkTree, EXACT, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
+import { checkRevision, hasIfRevision } from "../../objects/revision.js";
+import { checkStateRoot, EXACT, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
-import { type ImportKeyspace, ImportTimerSuspension, type ObjectName } from "./import-hold.js";
+import { type ImportKeyspaceAccess, ImportTimerSuspension, type ObjectName } from "./import-hold.js";
 import { ImportReport } from "./import-report.js";
 import { PageWindow } from "./page-window.js";
-import { ignoredFields, kindOf, nameOf, type Warn, withRecordLocation } from "./record-kinds.js";
-import { findDataLossWarnings, type Replacement } from "./replaced-rows.js";
+import { ignoredFields, kindOf, nameOf, type WarnAboutRecord, withRecordLocation } from "./record-kinds.js";
+import { findDataLossWarnings, type ReplacingRecord } from "./replaced-rows.js";
 import { exportObjectRecords, RowImport } from "./row-transfer.js";
 import { NO_SUCCESSORS, PREFETCHED_SHARDS, readShardPagesWithPrefetch } from "./successors.js";
 import { checkVersionAndSeed, TimerImport } from "./timer-transfer.js";
@@ -132,7 +132,8 @@ export function withRevisions(operate: CallShardOperation): CallShardOperation {
  */
 function recordReader(operate: CallShardOperation, window: PageWindow) {
   const byBytes = new PageWindow();
-  const freeIn = ({ free }: PageWindow, least: number): number => Math.max(least, Math.min(free, EXPORT_PAGES_MAX));
+  const freeIn = ({ free }: PageWindow, least: number): number =>
+    Math.max(least, Math.min(free, EXPORT_PAGE_SCALE_MAX));
   const weightOf = (records: readonly EncodedRecord[]): number =>
     records.reduce((sum, record) => sum + record.state.length + sizeOfRowsAndTimers(record), 0) /
     EXPORT_PAGE_LIMITS.bytes;
@@ -166,10 +167,10 @@ export function exportShard(
   return exportShards(operate, [shardId], only);
 }
 
-type WritePage = (shardId: ShardId, page: readonly EncodedRecord[], mode?: ImportMode) => Promise<PageResult>;
+type WritePage = (shardId: ShardId, page: readonly EncodedRecord[], mode?: ImportMode) => Promise<ImportPageResult>;
 
 /** One object that has passed the checks of its record. */
-interface Entry extends Replacement {
+interface Entry extends ReplacingRecord {
   readonly shardId: ShardId;
   readonly place: string;
   readonly bytes: number;
@@ -226,7 +227,7 @@ export interface ImportTarget {
    * Access to all shards, for suspending the timers of imported objects (import-hold.ts). Without it, the import works
    * as it does below feature level 8, and gives no warning about that.
    */
-  readonly keyspace?: ImportKeyspace;
+  readonly keyspace?: ImportKeyspaceAccess;
   /** The time of the hosts, for the warning about objects that have expired. */
   readonly time?: () => number;
 }
@@ -344,7 +345,7 @@ class Pass {
   async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
     const { keyspace, operate, writes, keepWork, replace } = this.#parts;
     if (keyspace === undefined) return;
-    const isCorrection = isConditional(record);
+    const isCorrection = hasIfRevision(record);
     const hasTimers = !isCorrection && (record.wakeAt ?? record.timers) !== undefined;
     // Check for support again at the first object with timers. A deployment that has just been created may have raised
     // its feature level since the first object.
@@ -375,7 +376,7 @@ class Pass {
     this.#parts.onResultWarning(`${what}: if it was interrupted, run it again`);
   }
 
-  readonly #warn: Warn = (place, text) => {
+  readonly #warn: WarnAboutRecord = (place, text) => {
     if (this.#warned.has(text)) return;
     if (this.#warned.size === WARNINGS_MAX) this.#untold += 1;
     else {
@@ -408,7 +409,7 @@ class Pass {
   async #entryOf(shardId: ShardId, given: ObjectRecord, place: string): Promise<Entry> {
     const own = encodeRecord(given);
     const { type, key, version, wakeAt, state, exact = state } = own;
-    const kind = `${shardId} ${version} ${wakeAt === undefined} ${isConditional(own)} ${type}`;
+    const kind = `${shardId} ${version} ${wakeAt === undefined} ${hasIfRevision(own)} ${type}`;
     if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
     const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
@@ -455,7 +456,7 @@ class Pass {
   }
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
-    if (!this.#looksForLosses || !(this.#parts.replace || isConditional(record))) return false;
+    if (!this.#looksForLosses || !(this.#parts.replace || hasIfRevision(record))) return false;
     // Consult the shard's cached status first, because asking what each page would delete costs a round trip. A reply
     // that has arrived is counted in `messages`.
     const { rows, effects, awaitingReplies, messages } = await this.#statusOf(shardId);
@@ -476,7 +477,7 @@ class Pass {
     const { operate, operateOnce = operate } = this.#parts;
     try {
       const knowsRevisions = await operateOnce(shardId, "checkImport", { records, replace: false });
-      if (knowsRevisions !== true && records.some(isConditional)) {
+      if (knowsRevisions !== true && records.some(hasIfRevision)) {
         throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
       }
     } catch (error) {
@@ -494,8 +495,8 @@ class Pass {
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
-    if (this.#hold?.isWritten === true && !isConditional(entry.record)) return this.#report.addSkipped(entry.record);
-    const isAlone = entry.later.length > 0 || isConditional(entry.record);
+    if (this.#hold?.isWritten === true && !hasIfRevision(entry.record)) return this.#report.addSkipped(entry.record);
+    const isAlone = entry.later.length > 0 || hasIfRevision(entry.record);
     const open = this.#pages.get(shardId);
     if (
       open !== undefined &&
@@ -558,7 +559,7 @@ class Pass {
       // If the shard reports a result for each record, send the remaining timers even for a skipped object. An
       // interrupted run may have left the object with suspended timers and missing pages, and the shard knows which
       // pages are missing.
-      const isHeld = typeof result !== "number" && !isConditional(record);
+      const isHeld = typeof result !== "number" && !hasIfRevision(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;
         await this.#parts
@@ -587,7 +588,7 @@ class Pass {
     return true;
   }
 
-  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<PageResult> {
+  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<ImportPageResult> {
     const records = entries.map(({ record }) => record);
     const { writes, write, keepWork } = this.#parts;
     const mode = this.#hold?.isSupported === true ? { holdsAll: this.#hold.holdsAll, keepWork } : undefined;
@@ -640,7 +641,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
   const what = nameOf(given);
   const stateName = `the state of ${what}`;
-  const exact = encodeWith(checkTree(value, stateName), stateName, EXACT);
+  const exact = encodeWith(checkStateRoot(value, stateName), stateName, EXACT);
   const state = isSurelyPortable(exact) ? exact : encodeValue(value, stateName);
   if (state.length > LIMITS.objectStateBytesMax) {
     throw new OpError(

@@ -23,7 +23,7 @@ export interface ObjectShards {
 }
 
 /** The retry policy of one object call. It keeps its state across all attempts of that call. */
-export class ObjectAttempt implements AttemptPolicy<ObjectReply> {
+export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   readonly limitMs = SILENCE_MS;
   readonly #shards: ObjectShards;
   readonly #signal: AbortSignal | undefined;

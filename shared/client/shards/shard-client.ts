@@ -34,7 +34,7 @@ import {
   deploymentChangedError,
   RetryingCall,
 } from "./attempts.js";
-import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
+import { ObjectAttemptPolicy, type ObjectShards } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
 import { type MethodName, QuickMethods } from "./quick-methods.js";
 import type { ShardReadOptions } from "./read-options.js";
@@ -159,7 +159,7 @@ export class ShardClient {
 
   /** Calls an object through the leader's host (object-attempt.ts). @internal */
   callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
-    return this.#try(call.shardId, options, new ObjectAttempt(this.#objectShards, call, options?.signal));
+    return this.#try(call.shardId, options, new ObjectAttemptPolicy(this.#objectShards, call, options?.signal));
   }
 
   /** Like `callObject`, but passes the result to `settler` instead of allocating a promise. @internal */
@@ -169,7 +169,7 @@ export class ShardClient {
     signal: AbortSignal | undefined,
     settler: Settler<ObjectAnswer>,
   ): void {
-    const attempt = new ObjectAttempt(this.#objectShards, call, signal);
+    const attempt = new ObjectAttemptPolicy(this.#objectShards, call, signal);
     new RetryingCall(this.#hosts, call.shardId, signal, attempt).start(timeoutMs, settler);
   }
 

@@ -72,7 +72,7 @@ type WatchOptions = ClientCallOptions & { readonly from?: ReadFrom };
 type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
 
 /** What `Keyspaces` needs from its ShardClient. */
-export interface KeyspacesParts {
+export interface KeyspacesOptions {
   readonly client: {
     read(shardId: ShardId, query: Uint8Array, options?: ShardReadOptions): Promise<Uint8Array | undefined>;
     watch(shardId: ShardId, query: Uint8Array, options: WatchOptions): Watch;
@@ -84,11 +84,11 @@ export interface KeyspacesParts {
 
 /** All keyspaces that one client has opened. They share one session pool per shard. */
 export class Keyspaces {
-  readonly parts: KeyspacesParts;
+  readonly parts: KeyspacesOptions;
   readonly #opened = new Map<string, RoutedKeyspace>();
   readonly #pools = new Map<ShardId, SessionPool>();
 
-  constructor(parts: KeyspacesParts) {
+  constructor(parts: KeyspacesOptions) {
     this.parts = parts;
   }
 

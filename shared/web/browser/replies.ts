@@ -2,7 +2,7 @@
 import { isErrorCode, OpError, type Outcome } from "../../errors.js";
 import { Refusal } from "../../objects/refusal.js";
 import type { Answer, Failure, Welcome } from "./protocol.js";
-import { decode, holdsDate } from "./values.js";
+import { containsDate, decode } from "./values.js";
 
 /** Returns what the method returned, or throws its `Refusal`. */
 export function decodeAnswerOrThrow({ value, refusal }: Answer): unknown {
@@ -29,6 +29,6 @@ export function sizeErrorOf({ length }: Uint8Array, welcome: Welcome | undefined
  * close the connection.
  */
 export function dateErrorOf(args: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
-  if (welcome?.takesDates === true || !holdsDate(args)) return undefined;
+  if (welcome?.takesDates === true || !containsDate(args)) return undefined;
   return new OpError("DL_ERR_INVALID_ARGUMENT", "a Date in arguments needs version 0.4 on the web server");
 }

@@ -42,7 +42,7 @@ export function decodeEnvelope(bytes: Uint8Array): unknown {
 }
 
 /** True if the encoded value contains a Date at any depth. */
-export function holdsDate(bytes: Uint8Array): boolean {
+export function containsDate(bytes: Uint8Array): boolean {
   const reader = new Reader(bytes, true);
   reader.value();
   return reader.hasReadDate;

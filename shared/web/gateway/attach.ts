@@ -12,7 +12,7 @@ import { errorText } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import { intercept } from "../../patches/intercept.js";
 import type { ClientFile } from "./client-file.js";
-import { Monitor, type PageStats } from "./monitor.js";
+import { GatewayMonitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
 import type { BrowserRoute } from "./route.js";
 
@@ -46,7 +46,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
   }
   const settings = settingsOf(options);
   const env = createPlainEnv();
-  const monitor = new Monitor(settings.logger, env);
+  const monitor = new GatewayMonitor(settings.logger, env);
   const stopping = new AbortController();
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
     // Node has removed its own error listener, and an error without a listener would crash the process.

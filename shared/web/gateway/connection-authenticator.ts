@@ -12,7 +12,7 @@ import { errorText } from "../../errors.js";
 import { parseOrigin } from "../../input/origins.js";
 import { isRefusal } from "../../objects/refusal.js";
 import { CLOSE_NOT_LOGGED_IN, PROTOCOL } from "../browser/protocol.js";
-import { CLOSE, Connection, closeSocket } from "./connection.js";
+import { CLOSE_CODES, Connection, closeSocket } from "./connection.js";
 import { Feeds } from "./feeds.js";
 import type { Context } from "./route.js";
 import { Watches } from "./watches.js";
@@ -78,7 +78,7 @@ export class ConnectionAuthenticator {
   #close(): void {
     for (const socket of this.#waiting) socket.destroy();
     for (const connections of this.#connections.values())
-      for (const connection of connections.keys()) connection.close(CLOSE.stopping, "the server stops");
+      for (const connection of connections.keys()) connection.close(CLOSE_CODES.stopping, "the server stops");
     this.#sockets.close();
   }
 
@@ -110,11 +110,11 @@ export class ConnectionAuthenticator {
       closeSocket(webSocket, { code, reason }, env);
     };
     if (verdict === "login") return refuse(verdict, CLOSE_NOT_LOGGED_IN, "not logged in");
-    if (verdict === "authenticate") return refuse(verdict, CLOSE.later, "the login cannot be checked");
+    if (verdict === "authenticate") return refuse(verdict, CLOSE_CODES.later, "the login cannot be checked");
     const { caller } = verdict;
     if ((this.#connections.get(caller)?.size ?? 0) < connectionsPerCaller) return caller;
     monitor.warn("a browser client was refused at the limit connectionsPerCaller", { caller, connectionsPerCaller });
-    return refuse("connectionsPerCaller", CLOSE.later, "this user has too many connections");
+    return refuse("connectionsPerCaller", CLOSE_CODES.later, "this user has too many connections");
   }
 
   #keep(connection: Connection, request: IncomingMessage): void {

@@ -26,7 +26,7 @@ import {
 import { ClientLink } from "./client-link.js";
 import type { Feeds } from "./feeds.js";
 import { FrameWriter, frameOf } from "./frames.js";
-import type { Monitor, PageStats } from "./monitor.js";
+import type { GatewayMonitor, PageStats } from "./monitor.js";
 import { ServerSubscription } from "./outlet.js";
 import { checkExposedToBrowsers, PublicError, readRequest } from "./requests.js";
 import type { Context } from "./route.js";
@@ -34,7 +34,7 @@ import { PART_BYTES, Sender } from "./sender.js";
 import type { Watches } from "./watches.js";
 
 /** Close codes of RFC 6455. */
-export const CLOSE = { stopping: 1001, policy: 1008, later: 1013 } as const;
+export const CLOSE_CODES = { stopping: 1001, policy: 1008, later: 1013 } as const;
 /** Time that a browser gets to answer a close. */
 const CLOSING_MS = 1_000;
 /** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
@@ -179,7 +179,7 @@ export class Connection {
     if (this.signal.aborted) return;
     const { monitor } = this.#context;
     monitor.stats.cutOff[kind] += 1;
-    this.close(CLOSE.policy, reason.slice(0, 120));
+    this.close(CLOSE_CODES.policy, reason.slice(0, 120));
     // An ended login and a silent client are normal, and need no warning.
     if (kind === "login" || kind === "silent") return;
     this.#webSocket.pause();
@@ -376,7 +376,7 @@ function failureOf(
   thrown: unknown,
   request: CallRequest | WatchRequest | FollowRequest,
   caller: string,
-  monitor: Monitor,
+  monitor: GatewayMonitor,
 ): Failure {
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", errorText(thrown));
   const { code, outcome } = error;

@@ -13,7 +13,7 @@ import { createRealEnv } from "../../env/real-env.js";
 import { defineObject } from "../../objects/define.js";
 import { encodeValue } from "../../objects/value.js";
 import { ConnectionAuthenticator } from "./connection-authenticator.js";
-import { Monitor } from "./monitor.js";
+import { GatewayMonitor } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
 import { checkExposedToBrowsers, PublicError, readRequest } from "./requests.js";
 import type { CallerRoute } from "./route.js";
@@ -49,7 +49,7 @@ async function serve(t: TestContext, more: Partial<AttachOptions>) {
   const after: Timers["after"] = (ms, call) => (ms === AUTHENTICATE_MS ? byTest : real.timers.after)(ms, call);
   const env = { random: real.random, now: () => clock.nowMs, timers: { ...real.timers, every: byTest, after } };
   const settings = settingsOf({ path: "/objects", types: [Room], authenticate: userOf, ...more });
-  const monitor = new Monitor({ warn() {} }, env);
+  const monitor = new GatewayMonitor({ warn() {} }, env);
   const stopping = new AbortController();
   const authenticator = new ConnectionAuthenticator(
     { settings, env, monitor, route: { time: () => 0, as: () => hosts } },

@@ -26,7 +26,7 @@ export interface PageStats {
 }
 
 /** Keeps the counters of one gateway, and logs its rate-limited warnings. */
-export class Monitor {
+export class GatewayMonitor {
   readonly stats: PageStats = {
     pages: 0,
     watches: 0,

@@ -3,7 +3,7 @@
 import { MalformedError } from "../../codec/bytes.js";
 import { type ErrorCode, OpError } from "../../errors.js";
 import { isBytes } from "../../kinds.js";
-import { LAST_ROWS_MAX } from "../../objects/cursor.js";
+import { FOLLOW_LAST_ROWS_MAX } from "../../objects/cursor.js";
 import type { ObjectDefinition } from "../../objects/define.js";
 import { decodeValue, isPlain } from "../../objects/value.js";
 import { isSafeUint } from "../../types/ids.js";
@@ -35,7 +35,7 @@ const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<ke
     ...TARGET,
     born: isCount,
     after: isCount,
-    last: (value) => value === undefined || (isCount(value) && Number(value) <= LAST_ROWS_MAX),
+    last: (value) => value === undefined || (isCount(value) && Number(value) <= FOLLOW_LAST_ROWS_MAX),
     untilRemoved: isFlag,
     hasExisted: isFlag,
   },

@@ -3,7 +3,7 @@ import type { Env } from "../../env/env.js";
 import type { FollowTransport } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";
 import type { CallId, ObjectAnswer } from "../../objects/port.js";
-import type { Monitor } from "./monitor.js";
+import type { GatewayMonitor } from "./monitor.js";
 import type { Settings } from "./options.js";
 
 /** Reaches the hosts in the name of one user. */
@@ -22,6 +22,6 @@ export interface BrowserRoute {
 export interface Context {
   readonly settings: Settings;
   readonly route: BrowserRoute;
-  readonly monitor: Monitor;
+  readonly monitor: GatewayMonitor;
   readonly env: Pick<Env, "now" | "timers" | "random">;
 }

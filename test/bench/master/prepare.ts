@@ -3,7 +3,7 @@
  * masters in this process write them, with the commands that hosts and operators would cause.
  */
 import { join } from "node:path";
-import type { AdoptEntry, Command } from "../../../master/db/index.js";
+import type { Command, ShardToAdopt } from "../../../master/db/index.js";
 import { type MasterMember, Store } from "../../../master/members/index.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { eventually } from "../../kit/wait.js";
@@ -63,7 +63,7 @@ export function* fillCommands(size: Size, atMs: number): Generator<Command> {
   const spec = { name: "", app: APP, ...sizes, placement: [], settings: SETTINGS, region: "" };
   for (let first = 1; first <= size.shards; first += BATCH) {
     const count = Math.min(BATCH, size.shards + 1 - first);
-    const entries: AdoptEntry[] = Array.from({ length: count }, (_, i) => {
+    const entries: ShardToAdopt[] = Array.from({ length: count }, (_, i) => {
       return { shardId: first + i, spec, membership: membershipOf(size, first + i) };
     });
     yield { kind: "adoptShards", entries, highestShardId: size.shards, atMs };

@@ -7,7 +7,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { HostViews } from "../../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher } from "../../../deploy/cli/demo/demo-verify.js";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { Deadline } from "../../../deploy/cli/local/wait.js";
 import { KvClient } from "../../../nodehost/kv.js";
@@ -150,7 +150,7 @@ async function createKv({ control, hosts }: LocalCluster, shards: number): Promi
 }
 
 async function compactLogs({ hosts }: LocalCluster): Promise<void> {
-  const views = new HostViews();
+  const views = new HostInfoFetcher();
   try {
     const all = hosts.map(({ apiAddress }) => apiAddress);
     const shards = (await views.infos(all)).flatMap(({ apiAddress, clusterInfo }) => {

@@ -1,6 +1,6 @@
 /** Fills each shard with data in values of 4 KiB, then takes a snapshot on every replica and compacts the log. */
 
-import type { HostViews } from "../../../deploy/cli/demo/demo-verify.js";
+import type { HostInfoFetcher } from "../../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
 import type { HostClient } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
@@ -20,7 +20,7 @@ export interface Filled {
   readonly addresses: readonly string[];
 }
 
-export async function fill(shards: readonly Filled[], views: HostViews, bytes: number): Promise<void> {
+export async function fill(shards: readonly Filled[], views: HostInfoFetcher, bytes: number): Promise<void> {
   const next = shards.values();
   const worker = async (): Promise<void> => {
     for (const { shardId, addresses } of next) {

@@ -4,7 +4,7 @@
  */
 
 import type { Histogram } from "hdr-histogram-js";
-import { HostViews, type RunningVoter, votersIfFullyReplicated } from "../../../deploy/cli/demo/demo-verify.js";
+import { HostInfoFetcher, type RunningVoter, votersIfFullyReplicated } from "../../../deploy/cli/demo/demo-verify.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { Deadline } from "../../../deploy/cli/local/wait.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
@@ -62,7 +62,7 @@ export type Disturbance<Figures> = (bench: RepairBench, deployment: Deployment, 
 export async function measure<Figures>(bench: RepairBench, disturb: Disturbance<Figures>): Promise<Figures> {
   const { directory, downAfterMs } = bench;
   const cluster = new LocalCluster({ directory, downAfterMs, fixedHostPorts: true });
-  const views = new HostViews();
+  const views = new HostInfoFetcher();
   try {
     const infos = (): Promise<NodeHostInfo[]> => views.infos(cluster.liveHosts.map((host) => host.apiAddress));
     const deployment = { cluster, infos };

@@ -16,7 +16,7 @@ import {
 } from "../../../nodehost/logdb/wal-format.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import { createSnapshotStore, type SnapshotStore } from "../../../nodehost/rsm/index.js";
-import { generator, LogModel, logText, settle, Workload } from "../../../nodehost/testkit/logdb/support.js";
+import { LogModel, logText, seededRandomFunction, settle, Workload } from "../../../nodehost/testkit/logdb/support.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { readWhole } from "../../../shared/files/port.js";
@@ -55,7 +55,7 @@ interface Script {
 
 /** Makes appends and snapshots until the machine stops or all steps are done. */
 async function runScript(seed: number, machine: Machine, steps: number): Promise<Script> {
-  const random = generator(seed);
+  const random = seededRandomFunction(seed);
   const model = new LogModel();
   const workload = new Workload(random, model, COMMAND_BYTES_MAX);
   const script: Script = { machine, texts: [model.text()], acknowledged: 0 };
@@ -104,7 +104,7 @@ function payloadOf(meta: Pick<SnapshotMeta, "shardId" | "replicaId" | "index" | 
 }
 
 async function powerImage(seed: number): Promise<ImageResult> {
-  const random = generator(seed * 31 + 7);
+  const random = seededRandomFunction(seed * 31 + 7);
   const machine = new Machine();
   machine.stopAfter(1 + Math.floor(random() * OPERATIONS_MAX));
   const script = await runScript(seed, machine, STEPS);
@@ -148,7 +148,7 @@ async function expectFile(store: SnapshotStore, meta: SnapshotMeta): Promise<voi
  * Kills the machine when everything is synced and sealed, then flips a bit in the newest frame or in a snapshot file.
  */
 async function rotImage(seed: number): Promise<ImageResult> {
-  const random = generator(seed * 17 + 3);
+  const random = seededRandomFunction(seed * 17 + 3);
   const machine = new Machine();
   const script = await runScript(seed, machine, 1 + Math.floor(random() * STEPS));
   const { acknowledged } = script;

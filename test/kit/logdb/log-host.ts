@@ -16,7 +16,7 @@ import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb, type WalLogDbOptions } from "../../../nodehost/logdb/wal-open.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { BOOTSTRAP, generator, hardStateOf, makeBlock } from "../../../nodehost/testkit/logdb/support.js";
+import { BOOTSTRAP, hardStateOf, makeBlock, seededRandomFunction } from "../../../nodehost/testkit/logdb/support.js";
 import type { FatalStorageError } from "../../../shared/errors.js";
 import { readWhole } from "../../../shared/files/port.js";
 import { ManualClock } from "../manual-clock.js";
@@ -55,7 +55,7 @@ export class Host {
 
   /** Simulates a crash without closing, so that the last frame is not sealed. */
   kill(seed = 1): void {
-    const random = generator(seed);
+    const random = seededRandomFunction(seed);
     this.disk.crash(random);
     this.checkpoints.crash(random);
     this.clock = new ManualClock();

@@ -14,7 +14,7 @@
 import assert from "node:assert/strict";
 import { FEED_PAGE } from "../../../nodehost/objects/admin/feed-page.js";
 import { decodePosition } from "../../../nodehost/objects/admin/feed-position.js";
-import { Feed, type FeedPort } from "../../../shared/client/objects/feed.js";
+import { Feed, type FeedKeyspaceAccess } from "../../../shared/client/objects/feed.js";
 import { decodeCursor } from "../../../shared/client/objects/feed-cursor.js";
 import { wasSplit } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
@@ -212,7 +212,7 @@ export class FeedReaders {
   }
 
   /** Each loop begins with ranges of any age, and learns of splits only from refusals. */
-  #port(): FeedPort {
+  #port(): FeedKeyspaceAccess {
     const [objects, registry] = [this.#objects, this.#registry];
     let ranges = registry.anyRanges();
     return {

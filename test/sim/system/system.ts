@@ -7,7 +7,7 @@
 import { PlannerModulePoller, type PlannerRunner } from "../../../master/api/index.js";
 import { type DetectTiming, deriveTiming } from "../../../master/detect/index.js";
 import { Master, type MasterOptions } from "../../../master/loop/index.js";
-import { grpcStateSource } from "../../../master/loop/scrub.js";
+import { grpcScrubHostCalls } from "../../../master/loop/scrub.js";
 import type { KnownMasters } from "../../../master/members/index.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
@@ -301,7 +301,7 @@ export class SimSystem {
       tuning: this.#tuning(),
       rttMs,
       host: { files, factories },
-      states: grpcStateSource(new Access({}, undefined, this.#networkOf(machine, env))),
+      states: grpcScrubHostCalls(new Access({}, undefined, this.#networkOf(machine, env))),
       askHost: askHostFrom(this, number, env),
       transferLeaders: transferLeadersFrom(this, number),
       onFatal: (error) => this.#listeners.failed(machine, error),

@@ -24,7 +24,7 @@ type Note = (text: string) => void;
  * Chooses the mark to export, and replays the archive's changes up to it into an `ArchiveExportBuilder`. All input is
  * read before any output is written, so that a damaged archive exports nothing.
  */
-export function foldArchive(
+export function prepareArchiveExport(
   archive: ArchiveReader,
   selection: Selection,
   sorter: LineSorter,

@@ -30,13 +30,13 @@ export interface ObjectName {
  * How recent a change in the archive is: whether it comes after the mark that `--changed-after` selects, and whether it
  * is in the last base directory that has a mark.
  */
-export interface ChangePeriod {
+export interface ChangeRecency {
   readonly isLater: boolean;
   readonly isInLastBase: boolean;
 }
 
 /** Callbacks for each object while an export is built from an archive. */
-export interface FoldListener {
+export interface ArchiveExportListener {
   onExported(): void;
   /** Called for an object that has changed after `--changed-after`, but did not exist at the exported mark. */
   onAbsent(object: ObjectName): void;
@@ -82,14 +82,14 @@ export class ArchiveExportBuilder {
    * unchanged objects, so revisions are compared. Revisions can repeat after a restore, so a checksum of the state is
    * compared too.
    */
-  addHistory(change: RecordChange, { isLater, isInLastBase }: ChangePeriod): void {
+  addHistory(change: RecordChange, { isLater, isInLastBase }: ChangeRecency): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
     // Deleting a timer does not change the revision.
     const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;
     this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase, endsTimer])}`);
   }
 
-  *lines(onlyChanged: boolean, listener: FoldListener): Generator<string> {
+  *lines(onlyChanged: boolean, listener: ArchiveExportListener): Generator<string> {
     let object: FoldedObject | undefined;
     for (const line of this.#sorter.sorted()) {
       const [name = "", ...entry] = line.split("\t");
@@ -162,7 +162,7 @@ class FoldedObject {
     return this.#heldChars < EXPORT_PAGE_LIMITS.bytes ? [] : this.#separateLines(() => true);
   }
 
-  finish(listener: FoldListener): string[] {
+  finish(listener: ArchiveExportListener): string[] {
     if (!this.#isChosen()) return [];
     if (this.#own === undefined) {
       if (this.#lastStamp !== undefined) listener.onAbsent(this.#objectName());

@@ -5,7 +5,7 @@
  */
 import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
 import { sampleTimes } from "./base-times.js";
-import { type ArchiveReader, isDamage, isMarked, type MarkedPosition } from "./reader.js";
+import { type ArchiveReader, isArchiveDamage, isMarked, type MarkedPosition } from "./reader.js";
 
 /** A mark that is older than this counts as stale, because a running archiver writes marks more often. */
 export const STALE_MS = 10_000;
@@ -92,7 +92,7 @@ function searchBase(archive: ArchiveReader, base: string, timeMs: number): BaseS
       previous = mark;
     }
   } catch (error) {
-    if (!isDamage(error)) throw error;
+    if (!isArchiveDamage(error)) throw error;
     if (previous === undefined) return { candidates, damage: error };
     const detail = `${detailOf(error)}; the last intact mark before that is --at ${previous.position.mark.to}`;
     if (previous.toMs < timeMs) return { candidates, damage: copyError(error, { detail }) };

@@ -45,7 +45,7 @@ export function isMarked(position: Position): position is MarkedPosition {
 }
 
 /** True if the error reports a damaged archive. */
-export function isDamage(error: unknown): error is OpError {
+export function isArchiveDamage(error: unknown): error is OpError {
   return isOpError(error) && error.code === "DL_ERR_ARCHIVE_DAMAGED";
 }
 

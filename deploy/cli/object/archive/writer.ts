@@ -27,7 +27,7 @@ import {
   sealedLine,
   timeOfBase,
 } from "./format.js";
-import { type ArchiveReader, basesIn, isDamage, type Position, undefinedIfMissing } from "./reader.js";
+import { type ArchiveReader, basesIn, isArchiveDamage, type Position, undefinedIfMissing } from "./reader.js";
 
 const MIB = 1024 * 1024;
 /**
@@ -97,7 +97,7 @@ export class ArchiveWriter {
     try {
       this.#resume(archive);
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isArchiveDamage(error)) throw error;
       this.endBase(error.message);
     }
   }
