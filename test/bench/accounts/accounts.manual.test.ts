@@ -11,7 +11,7 @@ import { checkSum, runAccounts } from "./run.js";
 test("every operation runs and is counted, also through a kill, and a missing peer is skipped by name", async () => {
   process.env["PATH"] = "";
   const notes: string[] = [];
-  const rows = ROWS.filter(({ id }) => ["writes-1", "reads-1", "http", "kv", "kill"].includes(id));
+  const rows = ROWS.filter(({ id }) => ["writes-1", "moderate", "reads-1", "http", "kv", "kill"].includes(id));
   const results = await runAccounts({
     systems: [drumline("Drumline", ROOT, 3), ...PEERS.filter(({ name }) => name === "etcd")],
     rows: rows.map((row) => ({ ...row, callers: 4 })),

@@ -1,7 +1,7 @@
 /** The client process of one system. It stays for all rows, so that its code stays compiled. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { newHistogram } from "../load/meter.js";
-import { ACCOUNTS, type Access, type Check, type Driver, type Load, type Request } from "./plan.js";
+import { ACCOUNTS, type Access, type Check, type Driver, type Load, type LoadRequest, type Request } from "./plan.js";
 
 /** Coprime to the number of accounts: callers that run together get different ones. */
 const STRIDE = 7;
@@ -10,6 +10,9 @@ const GIVE_UP_MS = 50_000;
 const deposits = { acknowledged: 0, failed: 0 };
 let account = 0;
 
+/** Makes one call, records its latency since `sinceMs`, and resolves to the time of its answer. */
+type TimedCall = (sinceMs: number) => Promise<number>;
+
 async function driverOf(access: Access): Promise<Driver> {
   if (access.kind === "drumline") return (await import("./drumline-driver.js")).drumlineDriver(access);
   if (access.kind === "open") return (await import("./embedded.js")).openDriver(access);
@@ -17,32 +20,50 @@ async function driverOf(access: Access): Promise<Driver> {
   return (await import("./peer-drivers.js")).PEER_DRIVERS[access.kind](access.ports);
 }
 
-/** Each caller makes one call after the other, and at least one. The time of a call includes its failed attempts. */
-async function load(driver: Driver, { operation, callers, forMs }: Request & { type: "load" }): Promise<Load> {
+/** Each caller makes one call after the other, and at least one. */
+async function closedLoop(call: TimedCall, callers: number, endMs: number): Promise<void> {
+  const caller = async (): Promise<void> => {
+    let nowMs = performance.now();
+    do nowMs = await call(nowMs);
+    while (nowMs < endMs);
+  };
+  await Promise.all(Array.from({ length: callers }, caller));
+}
+
+/** Starts calls at a fixed rate. The latency of a call counts from the moment at which it was due. */
+async function openLoop(call: TimedCall, perSecond: number, endMs: number): Promise<void> {
+  const calls: Promise<number>[] = [];
+  for (let dueMs = performance.now(); dueMs < endMs; dueMs += 1000 / perSecond) {
+    while (performance.now() < dueMs) await sleep(1);
+    calls.push(call(dueMs));
+  }
+  await Promise.all(calls);
+}
+
+/** The latency of a call includes its failed attempts. */
+async function load(driver: Driver, { operation, callers, perSecond, forMs }: LoadRequest): Promise<Load> {
   const call = await driver.prepare(operation);
   const histogram = newHistogram();
   const startMs = performance.now();
   let failed = 0;
-  const caller = async (): Promise<void> => {
-    let nowMs = startMs;
-    do {
-      const sinceMs = nowMs;
-      account = (account + STRIDE) % ACCOUNTS;
-      for (;;) {
-        try {
-          await call(account);
-          break;
-        } catch (error) {
-          failed += 1;
-          if (performance.now() > sinceMs + GIVE_UP_MS) throw error;
-          await sleep(RETRY_MS);
-        }
+  const timedCall: TimedCall = async (sinceMs) => {
+    account = (account + STRIDE) % ACCOUNTS;
+    for (;;) {
+      try {
+        await call(account);
+        break;
+      } catch (error) {
+        failed += 1;
+        if (performance.now() > sinceMs + GIVE_UP_MS) throw error;
+        await sleep(RETRY_MS);
       }
-      nowMs = performance.now();
-      histogram.recordValue(Math.ceil((nowMs - sinceMs) * 1000));
-    } while (nowMs < startMs + forMs);
+    }
+    const nowMs = performance.now();
+    histogram.recordValue(Math.ceil((nowMs - sinceMs) * 1000));
+    return nowMs;
   };
-  await Promise.all(Array.from({ length: callers }, caller));
+  if (perSecond === undefined) await closedLoop(timedCall, callers, startMs + forMs);
+  else await openLoop(timedCall, perSecond, startMs + forMs);
   const tookMs = performance.now() - startMs;
   const calls = histogram.totalCount;
   if (operation !== "read" && operation !== "find") {

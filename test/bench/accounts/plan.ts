@@ -15,9 +15,16 @@ export type Access =
   | { readonly kind: "sqlite"; readonly directory: string }
   | { readonly kind: "valkey" | "postgres" | "etcd"; readonly ports: number[] };
 
-export type Request =
-  | { readonly type: "load"; readonly operation: Operation; readonly callers: number; readonly forMs: number }
-  | { readonly type: "check" };
+export interface LoadRequest {
+  readonly type: "load";
+  readonly operation: Operation;
+  readonly callers: number;
+  /** If set, calls start at this fixed rate instead, however slowly they are answered. */
+  readonly perSecond: number | undefined;
+  readonly forMs: number;
+}
+
+export type Request = LoadRequest | { readonly type: "check" };
 
 export interface Load {
   readonly calls: number;

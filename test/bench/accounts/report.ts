@@ -3,6 +3,7 @@ import type { Results, Row, WarmRound } from "./run.js";
 
 export const ROWS: readonly Row[] = [
   ...[256, 64, 1].map((callers): Row => ({ id: `writes-${callers}`, operation: "write", callers })),
+  { id: "moderate", operation: "write", callers: 0, perSecond: 1_000 },
   ...[256, 64, 1].map((callers): Row => ({ id: `reads-${callers}`, operation: "read", callers })),
   ...(["http", "kv"] as const).map((id): Row => ({ id, operation: id, callers: 256 })),
   ...(["warm", "large"] as const).map((id): Row => ({ id, operation: id, callers: 256 })),

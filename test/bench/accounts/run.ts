@@ -1,8 +1,8 @@
 /**
  * Starts all systems, and lets them take turns in each row. The others are idle meanwhile.
  *
- * Every round has its own warm-up. V8 shrinks the heap of a process that has been idle for some seconds, and drops
- * compiled code with it. Without the warm-up, a round would measure how long its system has waited for its turn.
+ * Every round has its own warm-up, because an idle client process may lose its optimized code. Without the warm-up, a
+ * round would measure how long its system has waited for its turn.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
@@ -17,6 +17,8 @@ export interface Row {
   readonly id: string;
   readonly operation: Operation;
   readonly callers: number;
+  /** If set, calls start at this fixed rate, and `callers` is ignored. */
+  readonly perSecond?: number;
   /** A leader is killed during this row, so it runs once, and last. */
   readonly kills?: boolean;
 }
@@ -85,8 +87,8 @@ export class Running {
     return { ...(await this.#round(row, roundMs)), coldPerSecond: warmup[0] ?? 0, warmup };
   }
 
-  load({ operation, callers }: Row, forMs: number): Promise<Load> {
-    return this.#ask<Load>({ type: "load", operation, callers, forMs });
+  load({ operation, callers, perSecond }: Row, forMs: number): Promise<Load> {
+    return this.#ask<Load>({ type: "load", operation, callers, perSecond, forMs });
   }
 
   /** The processor time that the servers and the client have used so far. */

@@ -106,7 +106,7 @@ export async function playOrdinary(run: LoadRun, workload: Workload): Promise<st
 export async function playOverload(run: LoadRun, overload: Overload): Promise<string> {
   const { system } = run;
   const { world } = system;
-  const [{ timeoutMs, kind, clients }] = overload.streams;
+  const [{ timeoutMs, kind, clients, costMs }] = overload.streams;
   await world.run(LEADERS_EVEN_MS);
   const { changes } = run.result();
   const calls = await begin(run, overload);
@@ -138,8 +138,10 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   // The goal of 0.9 is set for three times the capacity.
   const hasGoal = overload.factor === 3 && overload.shards === 1;
   const goodputMin = overload.resources.logBytesPerSecond < 400_000 ? 0.8 : hasGoal ? 0.9 : 0.85;
-  // A remote read is rejected only after it has waited for the busy event loop of each replica.
-  const rejectionShareMax = (kind === "read" || kind === "query") && clients > 0 ? 0.5 : 0.15;
+  // A remote read is rejected only after it has waited for the busy event loop of each replica. With expensive reads, that
+  // can take its whole timeout.
+  const remoteReadShareMax = costMs > 0.04 * timeoutMs ? 1.1 : 0.5;
+  const rejectionShareMax = (kind === "read" || kind === "query") && clients > 0 ? remoteReadShareMax : 0.15;
   const rejectionMs = latencyOf(
     failed.filter(({ startedMs }) => startedMs > fromMs),
     0.5,
