@@ -2,8 +2,9 @@
  * Sets V8's flags for a process. The `drumline` command, the servers that it starts and the benchmarks all call `startUp`,
  * so a server behaves the same however it was started. The library never calls it.
  *
- * V8 reads these flags at each use, and NODE_OPTIONS does not accept them. A flag that the user gives to Node stays in
- * force. V8 prints a warning for an unknown flag, so each flag is set only on the versions of Node that have it.
+ * The flags are set at run time. That works because V8 reads them at each use, and it is needed because NODE_OPTIONS
+ * does not accept them. A flag that the user gives to Node stays in force. V8 prints a warning for an unknown flag, so
+ * each flag is set only on the versions of Node that have it.
  */
 "use strict";
 
@@ -55,8 +56,8 @@ function setFlag(flag) {
 
 /**
  * Makes V8 free short-lived buffers in collections of the young generation. V8 starts such a collection when the young
- * buffers reach four times the capacity that this flag sets. With the default of Node 24, a collection of the whole
- * heap always comes first.
+ * buffers reach four times the capacity that this flag sets. With the default capacity of Node 24 that is too late,
+ * because a collection of the whole heap is always triggered first.
  */
 function collectBuffersYoung() {
   if (NODE_MAJOR === 24 && !isGiven(/new[-_]space/)) setFlag("--scavenger-max-new-space-capacity-mb=4");
@@ -64,9 +65,9 @@ function collectBuffersYoung() {
 
 /**
  * Keeps V8 from deoptimizing an idle host. In an idle process, V8's memory reducer frees the shapes of short-lived
- * objects, and discards the code that was optimized for them. Node 24 can run it without that effect. The other
- * versions can only turn it off, which leaves the garbage to the next ordinary collection. Node 20 cannot turn it off
- * after start-up.
+ * objects, and discards the code that was optimized for them. Node 24 can run the reducer without that effect. The
+ * other versions can only turn the reducer off, which leaves the garbage to the next ordinary collection. Node 20
+ * cannot turn it off after start-up.
  */
 function keepOptimizedCode() {
   if (isGiven(/memory[-_]reducer/)) return;
@@ -75,8 +76,8 @@ function keepOptimizedCode() {
 }
 
 /**
- * Limits heap growth once a disk store is opened. V8 lets garbage grow to several times the live heap, but a host with
- * data on disk needs that memory for the page cache.
+ * Limits heap growth once a replica that keeps its state on disk is opened. V8 lets garbage grow to several times the
+ * live heap, but a host with data on disk needs that memory for the page cache.
  */
 function limitGarbageWithDataOnDisk() {
   let isSet = isGiven(/heap[-_]growing/);

@@ -1,7 +1,8 @@
 /**
- * Limits V8's young generation in the servers that the `drumline` command runs. From Node 23 on, V8 lets it grow to four
- * times the earlier size, which makes a host no faster. V8 reads the flag only at its start, so the process replaces
- * itself with a new Node of the same pid. Its children inherit the flag with NODE_OPTIONS.
+ * Limits V8's young generation in the servers that the `drumline` command runs. From Node 23 on, V8 lets it grow to
+ * four times its limit in earlier versions, which makes a host no faster. V8 reads the flag for this limit only at its
+ * start, so the process replaces itself with a new Node of the same pid. Its children inherit the flag with
+ * NODE_OPTIONS.
  */
 "use strict";
 
@@ -22,7 +23,7 @@ const DESCRIPTOR_PATH = /\/dev\/fd\/|\/proc\/self\/fd\//;
  */
 function serverVariables() {
   const { NODE_OPTIONS: options = "" } = process.env;
-  // On a small machine, V8 chooses no larger size by itself.
+  // A machine with little memory needs no flag, because V8 does not choose a larger young generation there.
   if (Number.parseInt(process.versions.node, 10) < 23 || isSmallMachine()) return undefined;
   return OWN_FLAGS.test(`${options} ${process.execArgv}`) ? undefined : { NODE_OPTIONS: `${options} ${FLAG}`.trim() };
 }
@@ -35,8 +36,8 @@ function limitYoungGeneration() {
   const { env, execArgv, execPath } = process;
   const args = process.argv.slice(1);
   const variables = serverVariables();
-  // Only stdin, stdout and stderr stay open across `execve`. So skip it if the process has an IPC channel, or an
-  // argument such as `--config <(…)`.
+  // Only stdin, stdout and stderr stay open across `execve`. So do not restart if the process needs another descriptor:
+  // an IPC channel, or the pipe behind an argument such as `--config <(…)`.
   if (variables === undefined || process.channel || DESCRIPTOR_PATH.test(`${args} ${Object.values(env)}`)) return;
   try {
     process.execve(execPath, [execPath, ...execArgv, ...args], { ...env, ...variables });

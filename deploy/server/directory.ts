@@ -1,6 +1,7 @@
 /**
- * The data directory of `open` and `drumline serve`. It holds the ordinary directories of a master and of a host, and a
- * file that says which deployment they belong to, and whether that has grown beyond one process.
+ * The data directory of `open` and `drumline serve`. It holds the ordinary directories of a master and of a host, and
+ * the file serve.json. That file says which deployment they belong to, and whether the deployment has grown beyond one
+ * process.
  *
  * Invariant: the file is durable before those directories are created. So a first start that is interrupted anywhere
  * resumes with the same deployment id.
@@ -26,7 +27,7 @@ export interface ServeFile {
   readonly deploymentId: number;
   /** "cluster" once the directory is part of a deployment of several machines. */
   readonly mode: "single" | "cluster";
-  /** The master has run. If its directory is missing now, it is lost. */
+  /** True once the master has run. If its directory is missing after that, its data is lost. */
   readonly hadMaster?: boolean;
   /** The keyspace has been created once. If it is missing now, an operator has deleted it. */
   readonly hadKeyspace?: boolean;

@@ -10,7 +10,10 @@ import { type FullSettings, portOf, type SingleProcessSettings, securityOf } fro
 /** The settings that mean the same for every host. */
 export type HostSettings = SingleProcessSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
 
-/** The options that differ between a host that shares a process with its master and a host on a network. */
+/**
+ * The options of `openHost` that depend on how the host runs: in one process with its master, or separately on a
+ * network.
+ */
 export interface HostParts {
   /** The directory, addresses, apps and environment of the host. */
   readonly options: NodeHostOptions;

@@ -11,6 +11,7 @@ import type { ProcessMetrics } from "./process-metrics.js";
 
 const PROMETHEUS_TEXT = "text/plain; version=0.0.4; charset=utf-8";
 
+/** The options of `startHttpServer`, which serves a process's health checks, metrics and further pages. */
 export interface HttpOptions {
   /** `host:port`; port 0 = any free port. */
   readonly address: string;
@@ -83,7 +84,7 @@ async function answer(options: HttpOptions, request: IncomingMessage, response: 
   if (request.method !== "GET" && request.method !== "HEAD") return send(response, 405, "only GET is supported");
   switch (path) {
     case "/livez":
-      // Dashboards of other masters use this request to find a reachable dashboard.
+      // Allow cross-origin requests: the dashboard pages of other masters call /livez to find a reachable dashboard.
       if (options.pages !== undefined) response.setHeader("access-control-allow-origin", "*");
       return send(response, 200, "ok");
     case "/readyz": {

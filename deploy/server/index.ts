@@ -51,7 +51,8 @@ export interface OpenDeployment extends ObjectClient {
  * ```
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment & FeedClient> {
-  // The deployment outlives its caller, which may be the first request of a web server.
+  // Do not inherit the caller's async context. The deployment outlives its caller, which may be the first request of a
+  // web server.
   return await inEmptyContext(async () => {
     const settings = await checkOptions(options);
     return await openOrReuse(settings.data, options, (onClosed) => openDeployment(options, settings, onClosed));
@@ -70,8 +71,8 @@ async function openDeployment(
     timeoutMs,
     effectsFinishMs,
   } = options;
-  // A later `open` with `reuse` replaces the definitions and `latest`. The error handlers are replaced too, because
-  // they are application code, like the definitions.
+  // A later `open` with `reuse` replaces the object definitions, and stores its options in `latest`. The error handlers
+  // are read from `latest`, because they are application code, like the definitions.
   const definitions = definitionsOf(options);
   let latest = options;
   const onError: ErrorHandler | undefined = options.onError && ((...args) => latest.onError?.(...args));

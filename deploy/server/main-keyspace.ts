@@ -1,7 +1,7 @@
 /**
  * The start-up steps of a single-process deployment, from its open directories until its shards answer. Each step
- * checks the current state instead of what this start has done, so it also completes a first start that was
- * interrupted.
+ * decides from the deployment's current state, not from what this process has done so far. So the steps also complete a
+ * first start that was interrupted.
  */
 import { growthSettingsOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
@@ -25,7 +25,7 @@ const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
  */
 const STEP_LIMIT_MS = 120_000;
 
-/** Master and host of the process, while it starts. */
+/** What the start-up steps of a single-process deployment work with: its master, its host and its data directory. */
 export interface StartupContext {
   readonly master: Master;
   readonly host: NodeHost;
@@ -51,14 +51,14 @@ export async function untilHostKnown({ master, host, signal }: StartupContext): 
     const { hosts, featureLevel, scheduler } = master.store.view();
     const record = hosts.get(host.hostId);
     const isKnown = record?.incarnation.nonce === host.identity.incarnation.nonce;
-    // No other host exists, so the warm-up can end once this host has reported. Before that, the master would consider
-    // its shards lost.
+    // A new leading master waits for reports from hosts (its warm-up). No other host exists, so that wait can end once
+    // this host has reported. If it ended earlier, the master would consider the host's shards lost.
     if (isKnown && master.loop.view()?.detector.mode === "warming") {
       master.detector.endWarmUp();
       master.loop.poke();
       return false;
     }
-    // The report of a host without shards does not trigger a cycle of the leader loop, so trigger it here.
+    // The report of a host without shards does not trigger a cycle of the master's control loop, so trigger it here.
     if (!isKnown) master.loop.poke();
     if (directoryFaultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
@@ -77,7 +77,10 @@ interface MainShape {
   readonly storage?: ObjectStorage | undefined;
 }
 
-/** Creates the keyspace at the first start. `address` is that of the admin API. */
+/**
+ * Creates the keyspace `main` at the first start. At later starts, compares it with the options in `shape`. `address`
+ * is the address of the master's admin API.
+ */
 export async function ensureMainKeyspace(starting: StartupContext, address: string, shape: MainShape): Promise<void> {
   const { shards, storage } = shape;
   const { master, data, warn } = starting;
@@ -183,7 +186,7 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
     return shardIds().map(isSettled).every(Boolean);
   });
   for (const problem of new Set(problems.values())) warn(`keyspace ${MAIN}: ${problem}`);
-  // Otherwise the master would show shards without leaders until the next report.
+  // Report to the master now. Otherwise it would show the shards without leaders until the next regular report.
   host.reportNow();
   return answering.size;
 }
@@ -232,7 +235,10 @@ export function whyKeyspaceIsIncomplete({ master, host }: StartupContext): strin
     : `${missing} of ${pluralize(ranges.length, "shard")} of keyspace ${MAIN} ${missing === 1 ? "does" : "do"} not run`;
 }
 
-/** Why the host's directory is refused; empty if it is not. */
+/**
+ * Returns why no replica in the host's data directory may run: it is an outdated copy, or two processes use it. Returns
+ * "" if the directory is fine.
+ */
 export function directoryFaultOf(host: NodeHost): string {
   return host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault;
 }
@@ -262,8 +268,8 @@ interface ObjectShard {
 }
 
 /**
- * Returns a warning for each type with objects that this process must refuse, because a newer version of the application
- * wrote them. Call it when the shards answer.
+ * Returns a warning for each object type that has objects which a newer version of the application wrote. This process
+ * must refuse calls to those objects. Call it when the shards answer.
  */
 export function newerObjectWarnings({ master, host }: StartupContext): string[] {
   const shardIds = new Set<ShardId>(

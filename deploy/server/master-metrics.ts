@@ -22,8 +22,8 @@ import type { Metrics } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 
 /**
- * The capacity forecast tries thousands of placements, so it is computed at most this often, however frequent the
- * scrapes are.
+ * Minimum interval between two capacity forecasts, which predict whether repairs would fit on the hosts. A forecast
+ * tries thousands of placements, so it is computed at most this often, however frequent the scrapes are.
  */
 const FORECAST_EVERY_MS = 10_000;
 

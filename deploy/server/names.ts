@@ -1,6 +1,6 @@
 /** Names and numbers that `open` and `drumline serve` share, on one machine and on several. */
 
-/** Name of the keyspace, and of the app that its shards run. */
+/** Name of the keyspace that `open` and `drumline serve` create, and of the app that its shards run. */
 export const MAIN = "main";
 /** Default number of shards. Twelve shards spread evenly over one to four hosts, and over six and twelve. */
 export const DEFAULT_SHARDS = 12;
@@ -11,7 +11,7 @@ export const SHARDS_MAX = 1_024;
  * nobody can connect to this address.
  */
 export const PLACEHOLDER_RAFT_ADDRESS = "127.0.0.1:0";
-/** Prefix of a module in the setting `apps`; see `mainAppArgument`. */
+/** In the setting `apps`, a module path with this prefix is loaded as the app `main`; see `mainAppArgument`. */
 export const MAIN_APP_PREFIX = `${MAIN}=`;
 
 /**

@@ -3,8 +3,8 @@ import type { TransportFactory } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
 
 /**
- * Returns a transport factory for `factories.transport`. The host opens its log immediately, and starts its replicas
- * when `ready` has resolved.
+ * Returns a factory for a Raft transport that binds no port and reaches nobody, for `factories.transport`. The host
+ * opens its log immediately, and starts its replicas when `ready` has resolved.
  */
 export const noNetwork =
   (ready?: Promise<unknown>): TransportFactory =>

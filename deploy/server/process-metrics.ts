@@ -6,6 +6,7 @@ import { TextMetrics } from "../../shared/env/text-metrics.js";
 const SAMPLE_MS = 100;
 const LAG_FIGURES = ["min", "max", "mean", "p50", "p90", "p99"];
 
+/** The Prometheus metrics of a server process: Drumline's own, Node's, and those that apps add. */
 export class ProcessMetrics extends TextMetrics {
   /** Node's metrics, and those that apps add in `onHostStart`. The global registry belongs to the application. */
   readonly promRegistry = new Registry();
@@ -24,8 +25,8 @@ export class ProcessMetrics extends TextMetrics {
 
 /**
  * Node records the time between two samples, so an idle process would show a lag of `SAMPLE_MS`. This function replaces
- * a lag gauge by a new gauge that subtracts the interval. The new gauge is registered last, so it is collected after
- * the prom-client gauge whose `collect` updates the original.
+ * a lag gauge by a new gauge that subtracts the interval. The original gauge is updated by the `collect` of another
+ * prom-client gauge. The new gauge is registered last, so it is collected after that update.
  */
 function subtractInterval(registry: Registry, figure: string): void {
   const name = `nodejs_eventloop_lag_${figure}_seconds`;

@@ -1,6 +1,7 @@
 /**
  * Tracks the deployments that `open` runs in this process, so that `reuse` finds them. Frameworks evaluate a module
- * again after an edit, and bundlers make copies of this module. So the list is stored on the `process` object.
+ * again after an edit, and bundlers make copies of this module. A variable of this module would not be shared then, so
+ * the list is stored on the `process` object.
  *
  * Invariants: a directory has one entry, from the call of `open` until it is closed or has failed to open. All copies
  * of the package share the list, so the form of `Entry` must not change.
@@ -12,7 +13,7 @@ import type { OpenDeploymentOptions } from "./open-options.js";
 
 const ENTRIES = Symbol.for("drumline.openDeployments");
 
-/** A deployment that has opened. */
+/** A deployment that `open` runs in this process, and that a later `open` with `reuse` can share. */
 export interface ReusableDeployment<Client> {
   readonly client: Client;
   /**
@@ -55,7 +56,8 @@ export async function openOrReuse<Client>(
   if (!isTaken) entries.set(key, entry);
   try {
     const { client } = await entry;
-    // This call has acquired the directory lock, so the owner of any earlier entry has closed, or lost the race.
+    // Overwrite any earlier entry. This call has acquired the directory lock, so the deployment of an earlier entry has
+    // either closed, or lost the race for the lock.
     entries.set(key, entry);
     return client;
   } catch (error) {

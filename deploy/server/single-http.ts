@@ -13,7 +13,9 @@ import { type MetricsScrapeState, updateMasterMetrics } from "./master-metrics.j
 import { ProcessMetrics } from "./process-metrics.js";
 import type { Port } from "./settings.js";
 
-/** The parts that have started so far. */
+/**
+ * The parts of a single-process deployment that have started so far. The HTTP server starts first, and reads them here.
+ */
 export interface StartedParts {
   master?: Master;
   admin?: AdminService;
@@ -22,7 +24,9 @@ export interface StartedParts {
   notReady: () => string;
 }
 
-/** Starts the HTTP server. Resolves to the server, and to an environment whose metrics it serves. */
+/**
+ * Starts the HTTP server. Resolves to the server, and to a copy of the `Env` `plain` whose metrics this server exposes.
+ */
 export async function startSingleProcessHttp(
   port: Port,
   plain: Env,

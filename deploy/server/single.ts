@@ -51,8 +51,8 @@ import { makeSockets, type Sockets } from "./sockets.js";
 /** Timeout of the shutdown. It is longer than the timeouts with which the host and the master close their own parts. */
 const CLOSE_LIMIT_MS = 150_000;
 /**
- * Interval of a dummy timer that keeps the process alive. The timers of `Env` do not keep it alive, and neither does
- * any socket at the beginning of start-up and the end of shutdown.
+ * Interval of a dummy timer that keeps the process alive. It is needed at the beginning of start-up and the end of
+ * shutdown, when no socket keeps Node running. The timers of `Env` never do.
  */
 const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;
@@ -199,8 +199,8 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
     await markServeFile(settings.data, "hadMaster");
     return opened;
   });
-  // The master and the host open their logs concurrently. The host's first report waits for `leading`, because only a
-  // leader answers it.
+  // The master and the host open their logs concurrently. The host sends its first report only after `leading` has
+  // resolved, because only a leading master answers reports.
   const opening = openOwnHost(context, leading);
   await Promise.allSettled([leading, opening]);
   const [{ master, admin }, host] = [await leading, await opening];
@@ -281,7 +281,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
   if (port !== undefined) {
     const service = await startAdminService({ ...api, address: port.listen, security });
     cleanup.add("admin port", service.close);
-    // With `ports` 0 the address is known only now.
+    // If the setting `ports` is 0, the system chooses the port, so the address is known only now.
     member.apiAddress = withPortOf(port.address, service.address);
   }
   return { master, admin: member.apiAddress };

@@ -17,7 +17,7 @@ const HOST = "host.sock";
 /** Maximum length of a socket path on macOS; Linux allows 107. Node may truncate a longer path without an error. */
 const PATH_BYTES_MAX = 103;
 
-/** Addresses for the gRPC APIs. */
+/** The Unix socket addresses of the master's and the host's gRPC APIs in a single-process deployment. */
 export interface Sockets {
   readonly master: string;
   readonly host: string;
@@ -32,7 +32,7 @@ export async function makeSockets(data: string): Promise<Sockets> {
   let folder = run;
   if (!(await holdsSockets(run))) {
     await rmdir(run);
-    // The directory in TMPDIR may have a long path as well.
+    // Fall back to /tmp, because a path in TMPDIR may be too long for a socket as well.
     folder = await mkdtemp(join(isUsable(join(tmpdir(), "drumline-XXXXXX")) ? tmpdir() : "/tmp", "drumline-"));
     await symlink(folder, run);
   }

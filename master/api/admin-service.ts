@@ -69,11 +69,13 @@ export interface AdminServiceOptions {
   readonly security?: MasterSecurity | undefined;
 }
 
+/** The TLS certificates and the token file with which a master's admin service authenticates callers. */
 export interface MasterSecurity {
   readonly mutualTls: MutualTls;
   readonly tokenFile?: string | undefined;
 }
 
+/** A running gRPC admin service of a master. */
 export interface AdminService {
   /** The address that is actually bound. */
   readonly address: string;

@@ -1,7 +1,8 @@
 /**
- * Adopts shards that the masters did not create, from the reports of their replicas: a shard that was started manually
- * (AdoptShard), and all unknown shards at the end of a recovery of the masters (recovery.ts). The current state of the
- * shard becomes its spec, which can be changed afterwards.
+ * Puts shards that the masters did not create under their management (adopts them), from the reports of their replicas.
+ * The call AdoptShard does that for a shard that was started manually. The end of a recovery of the masters does it for
+ * all unknown shards (recovery.ts). The shard's current app and member counts become its spec, the configuration that
+ * the masters maintain, which can be changed afterwards.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -25,7 +26,8 @@ interface AdoptRequest extends Audit {
 /**
  * Registers a running shard with the masters, which manage it from then on. Rejects with DL_ERR_SHARD_NOT_FOUND if no
  * host runs the shard, with DL_ERR_SHARD_NOT_READY if it has no leader, and with DL_ERR_REJECTED if masters could not
- * manage it: it has no app, or its members are identified by address. A shard that is already known is not an error.
+ * manage it: it has no app, or its members are identified by address instead of by host id. A shard that is already
+ * known is not an error.
  */
 export async function adoptShard(context: AdminContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;
@@ -72,6 +74,7 @@ function checkMembers(view: PlanView, { shardId, membership }: ShardToAdopt): vo
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} has no reachable leader`);
 }
 
+/** Formats the members of a shard for an operator, as "replica <id> on <host id>, …". */
 export function membersText(m: Membership): string {
   return [...membersOf(m)].map(([id, hostId]) => `replica ${id} on ${hostId}`).join(", ");
 }

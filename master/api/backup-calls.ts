@@ -1,6 +1,6 @@
 /**
- * Admin calls that start a backup and report its progress, which the leading master answers. Also the calls with which
- * the leading master queries the other masters.
+ * Admin calls that start a backup and report its progress, which the leading master answers. This file also has the
+ * calls with which the leading master queries the other masters.
  */
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
@@ -53,6 +53,7 @@ function replyOf({ id, directory, progress, outcome }: BackupOperation) {
   return { id, directory, ...progress, running: outcome === undefined, failed, ...lists };
 }
 
+/** Handles the admin call that makes a backup and streams it to the caller, without storing it on the master. */
 export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal) {
   const { env, master } = context;
   let operation: BackupOperation | undefined;

@@ -16,7 +16,10 @@ import { isBackupName, listStoredBackups, MANIFEST_FILE_NAME, STARTED_FILE_NAME 
 import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
-/** Masters that share a directory may report different states for one backup. The first in this list wins. */
+/**
+ * Masters that share a directory may report different states for one backup. The state that comes first in this list is
+ * shown.
+ */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
 
 /**
@@ -116,8 +119,8 @@ export async function readBackup(master: Master, request: ReadRequest) {
 }
 
 /**
- * Reads a piece of a backup file on this master's disk. Only the manifest, and the description and the snapshot of an
- * export, can be read.
+ * Reads a piece of a backup file on this master's disk. Only three kinds of files can be read: a backup's manifest, and
+ * the description file and the snapshot file of a shard's export.
  */
 export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
   if (

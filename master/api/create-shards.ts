@@ -1,7 +1,8 @@
 /**
  * CreateShard: checks the request, then places and commits the shards one after another, so that each placement takes
- * the earlier ones into account. It is idempotent by key: each shard has its own key, made of the caller's key, its
- * number and the requested count. Repeating an interrupted call creates only the missing shards.
+ * the earlier ones into account. The call is idempotent if the caller gives a key. Each shard gets its own key, made of
+ * the caller's key, the shard's number and the requested count, such as "orders#2/5". Repeating an interrupted call
+ * creates only the missing shards.
  */
 
 import { INITIAL_SHARD_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
@@ -39,6 +40,7 @@ export interface CreateContext {
   readonly signal: AbortSignal;
 }
 
+/** The request of the admin call that creates shards. */
 export interface CreateRequest {
   readonly key: string;
   readonly app: string;
@@ -54,6 +56,9 @@ export interface CreateRequest {
   readonly shardId: number;
 }
 
+/**
+ * The reply of the admin call that creates shards. `created` is true if the call has created at least one new shard.
+ */
 export interface CreateReply {
   readonly shardIds: ShardId[];
   readonly created: boolean;
@@ -68,7 +73,8 @@ export interface CreateReply {
 export async function createShards(context: CreateContext, request: CreateRequest): Promise<CreateReply> {
   const { master, signal, env } = context;
   const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
-  // A repeated call is answered from the local state, so that state must be current.
+  // A repeated call commits nothing for existing shards, and is answered from this master's copy of shard 0. So that
+  // copy must be current.
   if (first !== undefined) await master.store.catchUp();
   const members = withDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
@@ -103,9 +109,9 @@ function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
 }
 
 /**
- * Fills the fields listed in `request.defaulted` from the masters' shard defaults. A retried request takes them from
- * `existing`, the spec that its first attempt created, so that the retry succeeds even if the defaults have changed
- * since. Throws DL_ERR_INVALID_ARGUMENT.
+ * Fills in the fields that the caller has left out, which `request.defaulted` lists, from the masters' shard defaults.
+ * A retried request takes them from `existing`, the spec that its first attempt created. So the retry succeeds even if
+ * the defaults have changed since. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function withDefaults(
   request: ShardDefaults & { readonly defaulted?: readonly string[] },
@@ -238,7 +244,7 @@ function checkKey(db: MasterView, key: string, shardRequests: readonly ShardRequ
   }
 }
 
-/** Key of the n-th of `count` shards of one call. */
+/** Returns the idempotency key of the n-th of the `count` shards that one call creates. */
 function keyOf(key: string, n: number, count: number): string {
   return `${key}#${n}/${count}`;
 }

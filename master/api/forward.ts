@@ -13,6 +13,7 @@ const FORWARDED = "drumline-forwarded";
 /** Timeout of a forwarded call. It is long enough for a backup. The caller's deadline ends other calls earlier. */
 const TIMEOUT_MS = 600_000;
 
+/** Forwards admin calls from this master to the leading master. */
 export class Forwarder {
   readonly #master: Master;
   readonly #access: Access;
@@ -103,7 +104,10 @@ export class Forwarder {
   }
 }
 
-/** Replaces the author given by the caller with the authenticated one, so that the history is reliable. */
+/**
+ * Replaces `by`, the author that the request claims, with the authenticated name of the caller, so that the history
+ * records who has really made a change.
+ */
 function signed<Request>(request: Request, { metadata }: Pick<CallContext, "metadata">): Request {
   const [caller] = metadata.get(CALLER_KEY);
   if (caller === undefined || typeof request !== "object" || request === null || !("by" in request)) return request;

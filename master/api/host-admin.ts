@@ -1,7 +1,7 @@
 /**
  * Operator commands for hosts: maintenance, drain, removal, acknowledged loss. Each command is first evaluated with the
- * planner's own rules. If it would cost a shard its quorum, or could never finish, it is refused unless forced. A dry
- * run only returns the result of this evaluation.
+ * same rules by which the masters plan repairs and moves. If it would cost a shard its quorum, or could never finish,
+ * it is refused unless forced. A dry run only returns the result of this evaluation.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -40,7 +40,7 @@ interface HostStateRequest extends Audit {
 interface HostChange {
   readonly commands: readonly Command[];
   readonly plan: readonly string[];
-  /** Why the request is refused unless forced; empty = it is safe. */
+  /** The risk because of which the request is refused, unless it is forced. Empty if the request is safe. */
   readonly against: string;
 }
 
@@ -70,6 +70,10 @@ async function give({ master }: AdminContext, commands: readonly Command[]): Pro
   master.loop.poke();
 }
 
+/**
+ * Looks up the masters' records of these hosts. Throws if a host is unknown or removed, or if there are none or too
+ * many.
+ */
 export function resolveHostRecords(view: PlanView, hostIds: readonly string[]): Chosen {
   const unique = [...new Set(hostIds)];
   if (unique.length === 0 || unique.length > HOSTS_MAX) {

@@ -1,6 +1,6 @@
 /**
- * Calls for keyspaces: create, list, change, delete. Creating a keyspace only records it; the planner then creates the
- * shards, so that an interrupted call leaves nothing to clean up.
+ * Calls for keyspaces: create, list, change, delete. Creating a keyspace only records it in shard 0. The masters then
+ * create its shards in the background, so that an interrupted call leaves nothing to clean up.
  */
 
 import { builtinApps } from "../../nodehost/apps/index.js";
@@ -44,7 +44,7 @@ import { checkNewName, checkSpec, chooseReplicaHosts, evenVoteCountWarnings, wit
 import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
-/** Short enough that a shard's name can add a suffix to it. */
+/** Maximum length of a keyspace's name. It leaves room for the suffix that is appended to name each of its shards. */
 const NAME_MAX = 120;
 
 interface CreateRequest {
@@ -113,7 +113,8 @@ function checkAuto(db: MasterView, { app }: ShardSpec): void {
 }
 
 function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSettings): ShardSpec {
-  // Not a spread: a decoded request has its default values on its prototype.
+  // Copy the fields by name. A decoded Protobuf request has its default values on its prototype, so `...request` would
+  // miss them.
   const { name, app, voters, nonVotings, witnesses, placement } = request;
   const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
   const given = { voters, nonVotings, witnesses, placement, defaulted };
@@ -288,9 +289,9 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
 }
 
 /**
- * Throws DL_ERR_REJECTED if the shard must not be deleted: it serves a range of a keyspace's hash slots, or it was
- * retired by a split and still forwards calls. A retired shard may be deleted if it is unavailable, or if its split has
- * ended and belongs to no keyspace.
+ * Throws DL_ERR_REJECTED if the shard must not be deleted. That applies if it serves a range of a keyspace's hash
+ * slots. It also applies to a retired shard: one that was split, and still forwards calls to its children. As an
+ * exception, a retired shard may be deleted if it is unavailable, or if its split has ended and belongs to no keyspace.
  */
 export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
   const split = findRetiringSplit(db, shardId);
@@ -334,15 +335,17 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
 }
 
 /**
- * Checks that the objects of existing shards lie in the slot ranges that a new keyspace would assign to these shards. A
- * shard does not know its range, and an object outside the range could never be called again. Resolves to a warning for
- * each shard that cannot be queried. Rejects with DL_ERR_INVALID_ARGUMENT.
+ * Checks the existing shards from which a new keyspace is built. The keyspace assigns each shard a range of hash slots,
+ * and the keys of the shard's objects must hash into that range. An object outside the range could never be called
+ * again. A shard does not know its range, so a sample of its keys is checked. Resolves to a warning for each shard that
+ * cannot be queried. Rejects with DL_ERR_INVALID_ARGUMENT.
  */
 async function checkExistingRanges(
   { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<string[]> {
-  // Nothing to check if shard 0 remembers the former ranges (it checks them itself), or if one shard has all slots.
+  // Nothing to check if a single shard gets all slots. The same applies if shard 0 remembers the ranges that these
+  // shards had in a deleted keyspace, because it then checks them itself.
   if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return [];
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   const check = async (shardId: ShardId, at: number): Promise<string[]> => {

@@ -33,7 +33,7 @@ import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, chooseReplicaHosts } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
-/** Short enough that a shard's name can add a suffix to it. */
+/** Maximum length of a keyspace's name. It leaves room for the suffix that is appended to name each of its shards. */
 const NAME_MAX = 120;
 const SOURCE_MAX = 256;
 
@@ -150,8 +150,9 @@ function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRe
 }
 
 /**
- * Chooses the host of each shard's first replica. It places all voters of the shard, which proves that they fit, and
- * then takes the host among them with the fewest first replicas.
+ * Chooses the host of each shard's first replica. That replica receives the backup's data. The function chooses hosts
+ * for all voters of the shard, which proves that they fit. Among these hosts it takes the one that has the fewest first
+ * replicas so far.
  */
 function* firstPlaces(
   view: PlanView,
@@ -162,8 +163,8 @@ function* firstPlaces(
   const chosen: ReplicaLocation[] = [];
   const load = ({ hostId }: ReplicaLocation): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
-    // Exclude hosts that are currently absent. A restore loads one replica, and is not complete until the shard has all
-    // its voters.
+    // `false` excludes silent hosts. A restore loads only one replica, and is not complete until the shard has all its
+    // voters, so it needs a running host for each of them.
     const places = chooseReplicaHosts(view, spec, seed + at, false);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
@@ -203,7 +204,8 @@ export async function resumeCopy({ env, master, view }: AdminContext, request: R
   const record = keyspaces.get(name);
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   const state = keyspaceRestoreStateOf(record, shards);
-  // An ordinary keyspace may be resumed, because `keyspace create --existing` can make one from paused shards.
+  // An ordinary keyspace cannot be promoted. It may be resumed, however, because `keyspace create --existing` can build
+  // one from restored shards whose alarms and messages are still paused.
   if (state === "" && promoteAs !== "")
     throw invalid(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);

@@ -23,7 +23,7 @@ interface RestoreRequest extends Audit {
   readonly directory: string;
   readonly shardIds: readonly ShardId[];
   readonly dryRun: boolean;
-  /** Used if `directory` is empty: describes the exports that the caller uploads to the hosts itself. */
+  /** Used if `directory` is "": describes the exports that the caller uploads to the hosts itself. */
   readonly uploads: readonly Uploaded[];
   readonly consistent: readonly string[];
 }

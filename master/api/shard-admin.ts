@@ -235,8 +235,8 @@ function scrubProgress(master: Master) {
 }
 
 /**
- * Lifts the quarantine that a scrub has put on diverged replicas of a shard. Rejects with DL_ERR_REJECTED if no replica
- * of the shard is quarantined.
+ * Lets the replicas of a shard run again that a scrub has stopped (quarantined) because their states had diverged.
+ * Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined.
  */
 export async function releaseQuarantine(
   { env, master, view }: AdminContext,

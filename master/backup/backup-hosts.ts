@@ -14,8 +14,9 @@ import type { ConsistentCutCalls, Pin } from "./keyspace-cut.js";
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
 /**
- * Timeout of one call, as a fraction of `holdMs`, the time for which shards block incoming messages during a backup
- * (keyspace-cut.ts). Each step of that protocol gets a third of `holdMs`, so it can try three replicas.
+ * Timeout of one call, as a fraction of `holdMs`. That is the longest time for which shards block incoming messages
+ * during a backup (keyspace-cut.ts). Each step of that protocol gets a third of `holdMs`, so a tenth per call lets it
+ * try three replicas.
  */
 const ATTEMPT_SHARE = 1 / 10;
 
@@ -26,9 +27,13 @@ export interface ExportSource {
   stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
 }
 
-/** An export source for a state that a host has retained for a consistent cut (keyspace-cut.ts). */
+/**
+ * An export source for an earlier state of a shard, which a host has retained (pinned) so that it is consistent with
+ * the states of the keyspace's other shards (keyspace-cut.ts).
+ */
 export type PinnedSource = ExportSource & Pin;
 
+/** Makes the calls to hosts that a backup needs. For each call it chooses one of the shard's replicas. */
 export class BackupHosts {
   readonly #view: () => PlanView;
   readonly #access: ClientAccess;
@@ -43,7 +48,10 @@ export class BackupHosts {
     this.#signal = signal;
   }
 
-  /** Returns a source that exports the state that the shard has when the export starts. Throws if no replica runs. */
+  /**
+   * Returns a source that exports the shard's current state, as of the moment when the export starts. It uses no host
+   * in `avoided`. Throws if no replica runs.
+   */
   present(shardId: ShardId, avoided: readonly HostId[]): ExportSource {
     const { hostId, exports } = this.#choose(shardId, 0, avoided);
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
@@ -90,7 +98,7 @@ export class BackupHosts {
     return this.#running(shardId).some(({ hostId }) => !hostIds.includes(hostId));
   }
 
-  /** Resumes a paused shard of a restored keyspace. */
+  /** Lets a shard of a restored keyspace run its alarms and messages, which are paused after a restore. */
   async resume(shardId: ShardId, attempt: number, timeoutMs: number): Promise<void> {
     await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
   }
@@ -128,8 +136,8 @@ export class BackupHosts {
 
   /**
    * Chooses the replica for an attempt. The first attempt goes to the replica with the highest applied index,
-   * preferring a follower in a tie. Later attempts cycle through the replicas by id, so that the order does not change
-   * with each report.
+   * preferring a follower in a tie. Later attempts cycle through the replicas by id, because an order by applied index
+   * could change with each report of a host.
    */
   #choose(shardId: ShardId, attempt: number, avoided: readonly HostId[] = []) {
     this.#signal.throwIfAborted();

@@ -25,6 +25,7 @@ const RESUME_MS = 8_000;
 const KEYS_MS = 4_000;
 const SETTLE_MS = 1_000;
 
+/** One backup that this master is making or has made, with its progress and outcome. */
 export interface BackupOperation {
   /** Start time of the backup, which is also the name of the backup's directory. */
   readonly id: string;
@@ -44,6 +45,7 @@ type Parts = Omit<BackupContext, "view" | "signal"> & {
   readonly clock: DeploymentClock;
 };
 
+/** Runs the backups of the leading master, one at a time, and remembers the latest ones. */
 export class BackupOperations {
   readonly #parts: Parts;
   readonly #closed = new AbortController();
@@ -51,7 +53,9 @@ export class BackupOperations {
   #lastMs = 0;
   readonly #results: BackupResults;
   #settleAtMs = 0;
-  /** Set if this master has a schedule (backup-schedule.ts). */
+  /**
+   * This master's backup schedule, if it has one: the cron expression, and when a backup is due (backup-schedule.ts).
+   */
   schedule: { readonly expression: string; readonly dueAtMs: number } | undefined;
 
   constructor(parts: Parts) {
@@ -76,7 +80,7 @@ export class BackupOperations {
     return last?.outcome === undefined ? last : undefined;
   }
 
-  /** True while this master is making a backup, or a former leader may be. */
+  /** True while this master is making a backup, or while a former leader may still be making one. */
   get isBusy(): boolean {
     return this.running !== undefined || this.history.running !== undefined;
   }
@@ -106,8 +110,8 @@ export class BackupOperations {
     if (running !== undefined)
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
     const startedAtMs = Math.floor(context.env.wallClockMs());
-    // A backup is named after its start time, and retention sorts backups by name. So the clock is checked: a backup
-    // with a name in the future would displace newer backups.
+    // A backup is named after its start time, and retention sorts backups by name. With a name in the future, it would
+    // displace newer backups. So if this master's clock is far from the deployment's time, the latter is used.
     const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
     const id = backupNameAt(this.#lastMs);
@@ -116,8 +120,8 @@ export class BackupOperations {
     const { directory } = target;
     const masterId = context.store.replicaId;
     const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
-    // The start of the backup is recorded only after shard 0 is exported. Otherwise masters that are rebuilt from this
-    // backup would consider it interrupted.
+    // The start of the backup is recorded only after shard 0 is exported. Otherwise that export would list this backup
+    // as running, and masters that are rebuilt from it would consider the backup interrupted.
     const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
     const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {
       await this.#record(record, mastersOnly, outcome);
@@ -176,15 +180,16 @@ export class BackupOperations {
     if (running === undefined || running.id === this.running?.id) return;
     const { peers } = this.#parts;
     const maker = peers.others().find(({ replicaId }) => replicaId === running.masterId);
-    // A master that has lost the leadership continues its backup, so the new leader asks it first. It is asked even if
-    // it is listed as unreachable, because a new leader may not have heard from it yet.
+    // A master that has lost the leadership continues its backup, so the new leader asks it before it records the
+    // backup as interrupted. It is asked even if it is listed as unreachable, because a new leader may not have heard
+    // from it yet.
     const answer = maker && (await peers.ask({ ...maker, reachable: true }, MASTER_SERVICE.describeMaster, {}));
     if (answer?.reply?.runningBackupId === running.id || this.#closed.signal.aborted) return;
     if (this.history.running?.id !== running.id) return;
     await this.#record(running, false, { error: `interrupted: master ${running.masterId} has stopped or is cut off` });
   }
 
-  /** A backup in progress fails. */
+  /** Aborts the backup in progress, if any, which then counts as failed. */
   close(): void {
     this.#closed.abort(new OpError("DL_ERR_ABORTED", "the master stops"));
   }

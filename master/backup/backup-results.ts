@@ -1,14 +1,15 @@
 /**
  * Records in shard 0 the results of full backups, which cover all shards (master/db/state/backups.ts).
  *
- * Invariant: if shard 0 has not accepted a result, because the feature level is below 4 or there is no quorum, this
- * master still includes the result in its history, and proposes it again.
+ * Invariant: shard 0 may not accept a result, because the feature level is below 4 or there is no quorum. This master
+ * then still includes the result in its history, and proposes it again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { applyBackupCommand, type BackupHistory, type BackupRecord, supports } from "../db/index.js";
 import type { Store } from "../members/index.js";
 
+/** Records the results of full backups in shard 0, and keeps those that shard 0 has not accepted yet. */
 export class BackupResults {
   readonly #env: Env;
   readonly #store: Store;

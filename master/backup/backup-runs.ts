@@ -22,6 +22,7 @@ export interface BackupEntry {
   readonly error: string;
 }
 
+/** The content of backup.json, which is written last, and lists what a backup contains and what has failed. */
 export interface Manifest {
   /**
    * Name of the backup's directory. A downloaded backup has no directory on the master, so only this field records the
@@ -35,7 +36,10 @@ export interface Manifest {
   /** Keyspaces whose shards were exported consistently: no message between their objects is lost or duplicated. */
   readonly consistent: readonly string[];
   readonly warnings: readonly string[];
-  /** Shards that had been retired by a split before the backup. Absent if there are none. */
+  /**
+   * Shards that had been split before the backup, and so are retired: they only forward calls. Absent if there are
+   * none.
+   */
   readonly retired?: readonly ShardId[];
 }
 
@@ -71,6 +75,7 @@ export function exportName(shardId: ShardId): string {
   return `shard-${shardId}`;
 }
 
+/** Formats a manifest as the content of backup.json. */
 export function manifestText(manifest: Manifest): string {
   return `${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`;
 }
@@ -79,6 +84,7 @@ export function writeManifest(files: Files, directory: string, manifest: Manifes
   return writeManifestText(files, directory, manifestText(manifest));
 }
 
+/** Writes backup.json durably, and then removes started.json, which marks a backup as unfinished. */
 export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
   await writeText(files, directory, MANIFEST_FILE_NAME, text);
   await files.remove(path.join(directory, STARTED_FILE_NAME));
@@ -90,6 +96,7 @@ export interface BackupStartInfo {
   readonly mastersOnly: boolean;
 }
 
+/** Writes started.json, which says how many shards an unfinished backup should contain. */
 export function writeStartedFile(
   files: Files,
   directory: string,
@@ -204,7 +211,7 @@ export async function listStoredBackups(files: Files, directory: string, depth =
   return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** The backup that has just been made. */
+/** The backup that has just been made, and the number to keep, from which `prune` decides which backups to remove. */
 export interface JustMadeBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
@@ -212,7 +219,10 @@ export interface JustMadeBackup {
   readonly keep: number;
 }
 
-/** A backup that retention counts, and may remove. Several masters may store a backup with the same name. */
+/**
+ * A stored backup that counts towards the number of backups to keep, and that may be removed if it is too old. Several
+ * masters may store a backup with the same name.
+ */
 export interface PrunableBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
@@ -226,9 +236,10 @@ export function isBackupName(name: string): boolean {
 }
 
 /**
- * Applies retention after a complete backup. Removes the backups that are older than those to keep, both in `base` and
- * on other masters (`elsewhere`), and returns their names. The new backup counts as the newest whatever its name is,
- * because the clock may have been set back.
+ * Removes old backups after a complete backup, and returns their names. It keeps the newest `made.keep` complete
+ * backups of the same kind, and removes the backups that are older than these, both in the directory `base` and on
+ * other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the clock may have
+ * been set back.
  */
 export async function prune(
   files: Files,
@@ -253,8 +264,8 @@ export async function prune(
 
 /**
  * Applies retention after a failed backup. Removes the incomplete backups beyond the number to keep, so that a lasting
- * failure does not fill the disk. A backup stays if it has the newest export of a shard, or a shard's newest export
- * without an error.
+ * failure does not fill the disk. As an exception, a backup stays if it has the newest export of some shard. It also
+ * stays if, among the exports of some shard that have no error, it has the newest.
  */
 export async function pruneIncomplete(files: Files, base: string, made: JustMadeBackup): Promise<string[]> {
   const runs = (await runsIn(files, base)).reverse();

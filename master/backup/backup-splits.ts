@@ -1,7 +1,8 @@
 /**
- * Prevents a backup and a split from overlapping. A backup has the slot ranges of each keyspace in its export of shard
- * 0, so no range may change while the other shards are exported. Also, masters that are rebuilt from a backup with an
- * unfinished split would abort that split, although its new ranges may have been published since.
+ * Prevents a backup and a split from overlapping. A backup's export of shard 0 records which shard serves which range
+ * of hash slots. A split changes these ranges, which must not happen while the other shards are exported. Also, masters
+ * that are rebuilt from a backup with an unfinished split would abort that split, although its new ranges may have been
+ * published since.
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -45,9 +46,10 @@ export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: Bac
 }
 
 /**
- * Throws DL_ERR_REJECTED if a split since the backup has retired or created this shard. A parent that is restored with
- * its objects would accept commands for the same keys as its children. `childrenOf` has the children of each shard that
- * is retired now.
+ * Throws DL_ERR_REJECTED if this shard was split after the backup (a parent), or was created by such a split (a child).
+ * A parent that is restored with its objects would accept commands for the same keys as its children. `childrenOf` has
+ * the children of each shard that a split has retired by now, and `retired` lists the shards that were already retired
+ * in the backup.
  */
 export function checkNotSplitSince(
   shardId: ShardId,

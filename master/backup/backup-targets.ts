@@ -21,6 +21,7 @@ import {
 } from "./backup-runs.js";
 import { checkExport } from "./restore-test.js";
 
+/** The destination of a backup: a directory on the master, or a download by the caller. */
 export interface BackupTarget {
   /** The directory that stores the backup; "" if the backup is streamed to the caller as a download. */
   readonly directory: string;
@@ -35,6 +36,7 @@ export interface BackupTarget {
   checkWanted(): void;
 }
 
+/** The options of a backup into a directory: its id, and how many backups to keep there. */
 export interface DirectoryTargetOptions {
   readonly id: string;
   readonly keep: number;
@@ -120,7 +122,10 @@ export interface DownloadPart {
   readonly manifest?: string;
 }
 
-/** Streams the backup without storing it. Each shard is sent completely before the next, at the pace of the caller. */
+/**
+ * Returns a target that streams the backup to the caller, without storing it. Each shard is sent completely before the
+ * next, at the pace of the caller.
+ */
 export function downloadTarget(
   env: Env,
   offer: (part: DownloadPart) => Promise<void>,

@@ -47,10 +47,11 @@ export interface BackupResult {
   readonly failed: number;
   /** Names of the older backups that retention has removed. */
   readonly pruned: readonly string[];
-  /** What a restore may get wrong, although the backup has not failed. */
+  /** Warnings about what a restore from this backup may get wrong, although the backup has not failed. */
   readonly warnings: readonly string[];
 }
 
+/** The parts of the leading master that a backup needs. */
 export interface BackupContext {
   readonly env: Env;
   readonly store: Store;
@@ -61,6 +62,7 @@ export interface BackupContext {
   readonly signal: AbortSignal;
 }
 
+/** One backup that `runBackup` is to make: what it covers, where it goes, and how it reports progress. */
 export interface BackupJob {
   readonly id: string;
   readonly mastersOnly: boolean;
@@ -164,8 +166,9 @@ function shardsOf(db: MasterView, mastersOnly: boolean) {
 }
 
 /**
- * Begins the backup at its target, and exports shard 0. `db` has the same splits and ranges as that export, unless a
- * split stays open.
+ * Begins the backup at its target, and exports shard 0. The returned `db` is a view of shard 0 with the same splits and
+ * slot ranges as that export. That is not guaranteed if a split is still in progress when the time or the attempts run
+ * out.
  */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;
@@ -186,7 +189,10 @@ function mastersSource({ store: { host } }: BackupContext): ExportSource {
   return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
 }
 
-/** Exports each shard from its pinned state if it has one, and otherwise from its current state. */
+/**
+ * Exports each shard. If `pins` has an earlier state that a host has retained (pinned) for the shard, that state is
+ * exported, and otherwise the current state.
+ */
 async function exportShards(
   run: Run,
   shardIds: readonly ShardId[],
@@ -248,7 +254,8 @@ async function saveWhenFree(
 }
 
 /**
- * Exports all shards of a keyspace from a consistent cut: a set of pinned states (keyspace-cut.ts). A pinned state is
+ * Exports all shards of a keyspace from a consistent cut: one state per shard, such that no message between the shards
+ * is lost or duplicated. Hosts retain (pin) these states until they are exported (keyspace-cut.ts). A pinned state is
  * lost if its host fails, and a later state of that shard would be inconsistent with the others. So the whole keyspace
  * is then pinned again. Shards that cannot be pinned together are still exported, because inconsistent data is better
  * than none.
@@ -263,7 +270,8 @@ async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();
     });
-    // The shards of a custom state machine are not pinned, so each is exported at its own moment.
+    // Without pins, the shards run a custom state machine. Each was exported at its own moment, so the keyspace is not
+    // listed as consistent.
     if (cut.pins.size === 0) return entries;
     if (entries.every(({ error }) => error === "")) run.consistent.push(name);
     else if (attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);

@@ -5,8 +5,9 @@
  *
  *   <data directory of the master>/diverged/<time>-shard-<id>-replica-<id>/
  *
- * Invariants: a replica is quarantined only after its state is stored and checked. Only an operator deletes the state of
- * a replica that was quarantined. Hosts take part as in any backup, so their version does not matter.
+ * Invariants: a replica is quarantined (stopped, in order to be replaced) only after its state is stored and checked.
+ * Only an operator deletes the state of a replica that was quarantined. Hosts only export a snapshot, as for any
+ * backup, so this works whatever version they run.
  */
 import * as path from "node:path";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
@@ -38,6 +39,7 @@ type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
 const SPARED = { bytes: 2 ** 30, share: 0.1 };
 const CHECK_EVERY_BYTES = 4 * 2 ** 20;
 
+/** Backs up the replicas whose state a scrub has found to differ from the majority, before they are replaced. */
 export class DivergedReplicaBackups {
   readonly #options: DivergedReplicaBackupsOptions;
   readonly #abort = new AbortController();
@@ -47,8 +49,8 @@ export class DivergedReplicaBackups {
   }
 
   /**
-   * Backs up the replicas, and then commits the quarantine command, with the backups' directories added to its reason.
-   * Rejects if either step fails.
+   * Backs up the diverged replicas, and then commits the command that quarantines them, so that they get replaced. The
+   * backups' directories are added to the command's reason. Rejects if either step fails.
    */
   async quarantine(command: Quarantine): Promise<number> {
     const { store, raftAddress } = this.#options;

@@ -36,13 +36,19 @@ export interface ConsistentCutCalls<P extends Pin> {
    * call, even if a follower answers.
    */
   pin(shardId: ShardId, attempt: number): Promise<P>;
-  /** Lets the shard accept messages again. Resolves to true if it has blocked them without a gap until now. */
+  /**
+   * Ends the hold `id`, so that the shard accepts messages from other shards again. Resolves to true if the shard has
+   * blocked them without a gap from the start of that hold until now.
+   */
   release(shardId: ShardId, id: string, attempt: number): Promise<boolean>;
 }
 
 /** The result of `pinConsistentCut`. */
 export type ConsistentCutResult<P> =
-  /** Shards that contain no objects have no pin. The caller must close the pins. */
+  /**
+   * `pins` has the state that a host retains for each shard. Shards that contain no objects have no pin. The caller
+   * must close the pins.
+   */
   | { readonly kind: "pinned"; readonly pins: ReadonlyMap<ShardId, P> }
   /** A shard does not use feature level 3 yet. */
   | { readonly kind: "unsupported" }
@@ -60,8 +66,9 @@ interface Step<T> {
 }
 
 /**
- * Pins a consistent state of all these shards. Each shard blocks incoming messages for at most `holdMs`. Making all
- * shards block may take the first third of that time, and pinning may take the second third.
+ * Has hosts retain (pin) a state of each shard, such that no message between the shards is lost or duplicated. For
+ * that, each shard blocks incoming messages for at most `holdMs`. The first third of that time is allowed for making
+ * all shards block, and the second third for pinning.
  */
 export async function pinConsistentCut<P extends Pin>(
   env: Clock & Pick<Env, "random">,
@@ -74,7 +81,8 @@ export async function pinConsistentCut<P extends Pin>(
   const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
-  // If the keyspace's app has no objects, there are no messages to block. So a shard that did not answer is no failure.
+  // A shard without objects rejects `hold` with DL_ERR_INVALID_OPERATION. If the keyspace's app has no objects, there
+  // are no messages to block, so a shard that did not answer is no failure.
   if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
   const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
   const toPin = notHeld.length === 0 ? ofObjects : [];

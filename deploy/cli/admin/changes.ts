@@ -1,6 +1,6 @@
 /**
- * Commands that change the deployment: hosts, operations, shards, the scheduler. Each one sends the author, and most
- * support --dry-run.
+ * Commands that change the deployment: hosts, operations, shards, the scheduler. Each one tells the masters who has run
+ * it (the author), and most support --dry-run.
  */
 
 import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
@@ -23,6 +23,7 @@ import {
 } from "../common/words.js";
 import { waitForOperation } from "./show.js";
 
+/** The command-line flags that commands which change the deployment have in common. */
 export interface AdminRequestFlags {
   readonly reason?: string;
   readonly dryRun?: boolean;
@@ -31,8 +32,9 @@ export interface AdminRequestFlags {
   readonly yes?: boolean;
 }
 
+/** The flags of the commands that change hosts, such as `host drain`. */
 export interface HostFlags extends AdminRequestFlags {
-  /** All hosts of this machine, in addition to those that are named. */
+  /** The name of a machine. The command applies to all hosts on it, in addition to the hosts that are named. */
   readonly machine?: string;
 }
 
@@ -40,11 +42,13 @@ export interface MaintenanceFlags extends HostFlags {
   readonly for: string;
 }
 
+/** The flags that say how long the masters leave a shard alone: --for of `shard hold`, and --hold of `op cancel`. */
 export interface HoldFlags extends AdminRequestFlags {
   readonly for?: string;
   readonly hold?: string;
 }
 
+/** The flags of `drumline shard change`. */
 export interface ChangeFlags extends AdminRequestFlags, MemberFlags {
   readonly name?: string;
   readonly revision?: string;
@@ -53,15 +57,20 @@ export interface ChangeFlags extends AdminRequestFlags, MemberFlags {
   readonly allPlaced?: string;
 }
 
+/** The flags of `drumline shard adopt`, which lets the masters manage a shard that was started manually. */
 export interface AdoptFlags extends AdminRequestFlags {
   readonly name?: string;
 }
 
-/** The reason of a command, for the history. The client adds the author. */
+/**
+ * Returns the request option that carries --reason, which the masters record in their history. `MasterClient` adds who
+ * has run the command.
+ */
 export function audit(flags: Pick<AdminRequestFlags, "reason">): { readonly reason: string } {
   return { reason: flags.reason ?? "" };
 }
 
+/** Converts the flags --reason and --dry-run into the options of a request to the masters. */
 export function adminRequestOptions(flags: Pick<AdminRequestFlags, "reason" | "dryRun">): {
   readonly reason: string;
   readonly dryRun: boolean;
@@ -71,7 +80,7 @@ export function adminRequestOptions(flags: Pick<AdminRequestFlags, "reason" | "d
 
 type Confirmation = Pick<AdminRequestFlags, "yes" | "dryRun">;
 
-/** Irreversible commands are dry runs without --yes. */
+/** True if an irreversible command must only show its plan: either --yes is missing, or --dry-run is given. */
 export function isDryRun({ yes, dryRun }: Confirmation): boolean {
   return yes !== true || dryRun === true;
 }
@@ -84,7 +93,10 @@ export function confirmationExitCode({ yes, dryRun }: Confirmation): number {
   return yes === true || dryRun === true ? EXIT.ok : EXIT.failed;
 }
 
-/** Prints a note if nothing was changed, and returns the exit code. */
+/**
+ * Ends an irreversible command. If it was only a dry run, prints a note that nothing was changed. Returns the exit
+ * code.
+ */
 export function reportConfirmation(output: Output, flags: Confirmation): number {
   if (isDryRun(flags)) output.note("nothing was changed: add --yes to confirm");
   return confirmationExitCode(flags);
@@ -107,6 +119,7 @@ async function order(
   return hostIds;
 }
 
+/** The result of a command that changes the deployment. `plan` says what it does, or would do in a dry run. */
 export interface AdminRequestResult {
   readonly plan: readonly string[];
   readonly dryRun: boolean;
@@ -138,6 +151,7 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
   await admin.waitForDrain(hostIds, { ...UNTIL_DONE, onProgress });
 }
 
+/** Ends a drain or a maintenance of hosts, which returns them to normal use. */
 export async function undrainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
   await order(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
 }
@@ -220,6 +234,7 @@ export async function holdShard({ output, admin }: Call, word: string, flags: Ho
   showHold(output, await admin.holdShard(word, { forMs: durationOf("for", flags.for ?? ""), ...audit(flags) }));
 }
 
+/** Ends a hold on a shard, so that the masters may change it again. */
 export async function releaseShard({ output, admin }: Call, word: string, flags: AdminRequestFlags): Promise<void> {
   showHold(output, await admin.releaseShard(word, audit(flags)));
 }
@@ -272,6 +287,7 @@ export async function changeShard(
   else await printPlan(output, { dryRun, plan: [...lines, pluralize(changed.length, "shard")] });
 }
 
+/** Lets the masters manage a shard that was started manually. */
 export async function adoptShard({ output, admin }: Call, word: string, flags: AdoptFlags): Promise<void> {
   const shardId = count("shard", word);
   const dryRun = flags.dryRun === true;
@@ -279,6 +295,7 @@ export async function adoptShard({ output, admin }: Call, word: string, flags: A
   await printPlan(output, { shardId, adopted, dryRun, plan });
 }
 
+/** The flags of `drumline shard move`. `from` and `to` name hosts. */
 export interface MoveFlags extends AdminRequestFlags {
   readonly from: string;
   readonly to: string;
@@ -300,6 +317,7 @@ export async function moveReplica(
   return undefined;
 }
 
+/** The flags of `drumline shard lead`. `on` names the host whose replica is to become the leader. */
 export interface LeadFlags extends AdminRequestFlags {
   readonly on: string;
 }
@@ -318,6 +336,7 @@ export async function moveLeader({ output, admin, timeoutMs }: Call, word: strin
   await printPlan(output, { ...moved, dryRun: flags.dryRun === true, plan });
 }
 
+/** The flags of `drumline scheduler limits`. */
 export interface LimitFlags extends AdminRequestFlags {
   readonly copies?: string;
   readonly copiesPerHost?: string;

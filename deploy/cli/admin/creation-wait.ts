@@ -6,6 +6,7 @@ import type { Call } from "../common/call.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
 
+/** The flags that decide whether a command waits until the shards that it creates have a leader. */
 export interface WaitFlags {
   readonly wait?: boolean;
   readonly dryRun?: boolean;
@@ -21,11 +22,12 @@ interface NewShard {
 const QUIET_MS = 3_000;
 const POLL_MS = 100;
 /**
- * Errors that occur while the masters fail over. They are ignored, because the next leading master continues the
- * creation.
+ * Codes of the errors that occur during a failover of the masters. They are ignored, because the next leading master
+ * continues the creation.
  */
 const BETWEEN_MASTERS: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT"];
 
+/** Adds the options --wait and --no-wait to a command. `until` completes the help text "wait until …". */
 export function withWaitFlags(command: Command, until: string): Command {
   return command
     .option("--wait", `wait until ${until} (the default in a terminal)`)
@@ -53,7 +55,8 @@ export async function untilCreated(
     const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
     const [first] = left;
     if (first === undefined) return "";
-    // A shard that does not exist yet has the id 0. The reason for its delay is then in the masters' status.
+    // Here the id 0 is a placeholder for a shard that the masters have not created yet. The reason for its delay is
+    // then in the masters' status.
     const reason = first.shardId === 0 ? (await admin.detailed.status()).reason || first.reason : first.reason;
     return `${left.length} of the shards: ${reason}`;
   };

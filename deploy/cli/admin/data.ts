@@ -1,6 +1,6 @@
 /**
- * `drumline data …`: tools for the data directories of stopped hosts (nodehost/tools). Commands that change data are
- * dry runs without --yes.
+ * `drumline data …`: tools for the data directories of stopped hosts (nodehost/tools). Unless --yes is given, a command
+ * that changes data is only a dry run.
  */
 import { SingleBar } from "cli-progress";
 import {
@@ -24,11 +24,13 @@ import type { Output } from "../common/output.js";
 import { parseIdArgument } from "../common/words.js";
 import { confirmationExitCode, isDryRun } from "./changes.js";
 
+/** The flags that all `drumline data` commands use to locate a host's data directory and log directory. */
 export interface DataFlags {
   readonly data: string;
   readonly walDir?: string;
 }
 
+/** The flags of `drumline data shrink`, which makes a surviving replica the only member of its shard. */
 export interface ShrinkFlags extends DataFlags {
   readonly shard: string;
   readonly replica?: string;
@@ -125,6 +127,10 @@ export interface ReconfigureFlags extends DataFlags {
   readonly yes?: boolean;
 }
 
+/**
+ * Runs `drumline data reconfigure`, which gives a shard new members in a stopped host's data directory. Resolves to the
+ * exit code.
+ */
 export async function runReconfigure(output: Output, flags: ReconfigureFlags): Promise<number> {
   const place = { ...placeOf(flags), shardId: parseIdArgument("shard", flags.shard) };
   if (flags.survivors === undefined && flags.members === undefined && flags.yes !== true) {
@@ -165,6 +171,7 @@ function reconfigureText(report: ReconfigureReport): string[] {
   ];
 }
 
+/** The flags of `drumline data import`. */
 export interface ImportFlags extends DataFlags {
   readonly from: string;
   readonly replica: string;
@@ -175,6 +182,7 @@ export interface ImportFlags extends DataFlags {
   readonly yes?: boolean;
 }
 
+/** Runs `drumline data import`, which creates a replica from an exported snapshot. Resolves to the exit code. */
 export async function runImport(output: Output, flags: ImportFlags): Promise<number> {
   const report = await importSnapshot({
     ...placeOf(flags),
@@ -201,7 +209,10 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
   return confirmationExitCode(flags);
 }
 
-/** Parses "11=host:port,12=host:port". Host ids are allowed instead of addresses. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Parses the flag --members, such as "11=host:port,12=host:port", into a map from replica id to address. Host ids are
+ * allowed instead of addresses. Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function membersFlag(text: string): Map<number, string> {
   const members = new Map<number, string>();
   for (const part of splitList(text)) {
@@ -260,7 +271,7 @@ function membersText({ voters, nonVotings, witnesses }: Membership): string {
   return [...list(voters.keys(), ""), ...list(nonVotings.keys(), "n"), ...list(witnesses.keys(), "w")].join(" ");
 }
 
-/** Converts maps and sets for JSON. */
+/** Converts the maps and sets of a membership into plain objects and arrays, which can be printed as JSON. */
 function plain(m: Membership): object {
   const { lineage, configChangeIndex, voters, nonVotings, witnesses, removed } = m;
   const members = (group: ReadonlyMap<number, string>): object => Object.fromEntries(group);

@@ -32,6 +32,7 @@ export interface KvFlags {
   readonly raw?: boolean;
 }
 
+/** The parsed arguments of one `drumline kv` command that reads or writes a single key. */
 export interface KvCall {
   readonly verb: "put" | "get" | "delete" | "cas" | "append";
   readonly shard: string;
@@ -66,6 +67,7 @@ export interface KvListFlags {
   readonly keys?: boolean;
 }
 
+/** The parsed arguments of `drumline kv list`. */
 export interface KvListCall {
   readonly shard: string;
   readonly prefix: string;
@@ -134,7 +136,9 @@ async function shardOf(
 interface Get {
   readonly shardId: number;
   readonly call: KvCall;
-  /** The host for a stale read; undefined = read linearizably. */
+  /**
+   * With --stale, the API address of the host whose replica answers the read. If undefined, the read is linearizable.
+   */
   readonly near: string | undefined;
 }
 

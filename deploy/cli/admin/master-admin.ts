@@ -1,6 +1,6 @@
 /**
- * `drumline master add|remove|replace|status`: manages the masters of a running deployment. Each step is a
- * separate membership change of shard 0, so an interrupted command can be repeated and continues.
+ * `drumline master add|remove|replace|status`: manages the masters of a running deployment. Each step is a separate
+ * membership change of shard 0. So if a command is interrupted, running it again continues with the remaining steps.
  */
 
 import { sleep } from "../../../shared/env/real-env.js";
@@ -32,8 +32,9 @@ export async function removeMaster(call: Call, word: string, flags: MasterChange
 
 /**
  * Replaces a master. If the new master has a different address, it joins and becomes a voter before the old master is
- * removed, unless the old master is dead and the new vote would raise the quorum. If the address is the same, as after
- * the loss of a disk, the old master is removed first, because an address can belong to only one member.
+ * removed. The exception is a dead old master, if the new vote would raise the quorum: adding a fourth voter to three,
+ * for example, raises it from 2 to 3. The dead master is then removed before the new one votes. If the address is the
+ * same, as after the loss of a disk, the old master is removed first, because an address can belong to only one member.
  */
 export async function replaceMaster(
   call: Call,
@@ -75,8 +76,8 @@ export async function replaceMaster(
 }
 
 /**
- * Returns the end of a hint on how to start a new master. It names both ways, because the command cannot know how the
- * deployment runs its masters.
+ * Returns the end of a hint on how to start a new master. It names both `drumline serve` and `drumline master`, because
+ * the command cannot know how the deployment runs its masters.
  */
 function howToStart(raftAddress: string): string {
   const alone = `drumline master --raft-address ${raftAddress} --data <an empty directory>`;
@@ -85,7 +86,8 @@ function howToStart(raftAddress: string): string {
 
 /**
  * True if the old master must be removed before its replacement votes: it is unreachable, and the number of voters is
- * odd. It asks twice, because a leader that has just been elected has not heard from the others yet.
+ * odd, so that one more voter would raise the quorum. The status is fetched twice, because a leader that has just been
+ * elected has not heard from the others yet, and so lists them as unreachable.
  */
 async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {

@@ -1,8 +1,9 @@
 /**
  * `drumline master recover`: restores shard 0 after it permanently lost its quorum. `--survivor` reduces it to one
  * stopped master, in that master's directory. `--from` rebuilds it from a backup in an empty directory. Both increase
- * the lineage, and the master started on the directory only observes until `--confirm`. Then shards created after the
- * backup are adopted, and masters plan again. Further masters are added with `drumline master add`.
+ * the lineage. The master that is then started on the directory only observes, until the operator runs the command with
+ * `--confirm`. At that point the masters take over (adopt) the shards that were created after the backup, and plan
+ * repairs and moves again. Further masters are added with `drumline master add`.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -16,12 +17,13 @@ import type { Call } from "../common/call.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { type AdminRequestFlags, audit, isDryRun, printPlan, reportConfirmation } from "./changes.js";
 
+/** The flags of `drumline master recover`. */
 export interface RecoverFlags extends AdminRequestFlags {
   readonly from?: string;
   readonly survivor?: boolean;
   readonly confirm?: boolean;
   readonly lineage?: string;
-  /** Confirms the deployment id without a prompt. */
+  /** The deployment id, for --confirm. If it is given, the operator is not prompted to type it. */
   readonly deployment?: string;
 }
 
@@ -58,7 +60,10 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
   return reportConfirmation(output, flags);
 }
 
-/** Returns an id above all master ids at the time of the backup, and probably above those assigned after it. */
+/**
+ * Returns an unused replica id for the rebuilt master. It is above all master ids at the time of the backup. The gap of
+ * `IDS_APART` makes it probably also higher than the ids that were assigned after the backup.
+ */
 async function freeId(from: string): Promise<number> {
   const used = await exportedIds(from);
   return Math.max(...used) + IDS_APART;

@@ -1,10 +1,11 @@
 /**
- * `drumline recover`: shows the state of shards that lost their quorum, asks for a typed confirmation (or takes the
- * hash of the plan), and follows the recovery. The masters complete it without this process: its operations are in
- * `drumline op list`, and shards that were not started are in the next `drumline recover`.
+ * `drumline recover`: shows the state of shards that lost their quorum, asks for a confirmation, and follows the
+ * recovery. The operator either types the confirmation, or passes the hash of the plan with --yes. The masters complete
+ * the recovery even if this process exits. `drumline op list` then shows its operations, and the next
+ * `drumline recover` shows the shards whose recovery was not started.
  *
- * A plan file contains the plan as JSON, for people and for --plan, which recovers the same shards with the same
- * survivors. The masters use the hash to check that the plan is still valid.
+ * A plan file, which --out writes, contains the plan as JSON. People can review it, and --plan reads it to recover the
+ * same shards from the same surviving replicas. The masters use the hash to check that the plan is still valid.
  */
 
 import { readFile, writeFile } from "node:fs/promises";
@@ -25,7 +26,7 @@ export interface RecoverShardFlags extends Omit<AdminRequestFlags, "yes"> {
   readonly giveUp?: string;
   readonly out?: string;
   readonly plan?: string;
-  /** The hash of the plan. */
+  /** The hash of the plan, which a dry run prints. Passing it confirms that plan without a prompt. */
   readonly yes?: string;
 }
 
@@ -99,7 +100,7 @@ async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<numbe
       const operation = known.get(operationId);
       if (operation?.state === "open") continue;
       open.delete(operationId);
-      // Finished operations are removed from the history after a while.
+      // `operation` may be undefined, because finished operations are removed from the history after a while.
       const { state = "ended", detail = "see drumline shard show" } = operation ?? {};
       output.note(`shard ${shardId}: ${state}: ${detail}`);
       if (state === "failed" || state === "canceled") failed.push(`shard ${shardId}: ${detail}`);

@@ -48,7 +48,7 @@ export function scrubSummary({
   whole,
   findings,
 }: Pick<ScrubResult, "total" | "equal" | "whole" | "findings">): string {
-  // A shard can have several findings.
+  // Count distinct shard ids, because a shard can have several findings.
   const bad = new Set(findings.filter((f) => f.verdict !== "unchecked").map((f) => f.shardId)).size;
   const rest = total - equal - bad;
   const parts = [

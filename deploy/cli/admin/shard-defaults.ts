@@ -5,6 +5,7 @@ import type { Call } from "../common/call.js";
 import { type MemberFlags, membersOfFlags } from "../common/words.js";
 import { type AdminRequestFlags, adminRequestOptions } from "./changes.js";
 
+/** The flags of `drumline shard defaults`. */
 export interface DefaultsFlags extends MemberFlags, AdminRequestFlags {
   readonly reset?: boolean;
 }
@@ -22,6 +23,7 @@ export function withMemberFlags(command: Command): Command {
     .option("--no-place", "no placement rules");
 }
 
+/** Runs `drumline shard defaults`, which shows or changes the member counts and placement rules of new shards. */
 export async function changeDefaults({ output, admin }: Call, flags: DefaultsFlags): Promise<void> {
   const now = await admin.setShardDefaults(membersOfFlags(flags), {
     reset: flags.reset === true,

@@ -10,6 +10,7 @@ import { routeOf } from "../common/route.js";
 import { count, given, type MemberFlags, membersOfFlags } from "../common/words.js";
 import { shouldWait, untilCreated, type WaitFlags } from "./creation-wait.js";
 
+/** The flags of `drumline shard create`. */
 export interface CreateFlags extends MemberFlags, WaitFlags {
   readonly app: string;
   readonly count: string;
@@ -39,6 +40,7 @@ export async function createShard(output: Output, admin: MasterClient, flags: Cr
   );
 }
 
+/** The flags of `drumline shard list`. */
 export interface ListFlags {
   readonly unhealthy?: boolean;
   readonly host?: string;
@@ -146,6 +148,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
   );
 }
 
+/** The flags of `drumline shard export`. */
 export interface ExportFlags {
   readonly to: string;
   readonly api?: string;

@@ -81,7 +81,8 @@ function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][numbe
   const { name, shards, shardsReported, objects, problems } = keyspace;
   const gap =
     shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${pluralize(shards, "shard")}` : "";
-  // The shards of a custom state machine report no objects, and "0 objects" would read like a loss of data.
+  // Print no count if no shard has reported one. The shards of a custom state machine report no objects, and "0
+  // objects" would read like a loss of data.
   if (shardsReported === 0) output.line(`keyspace   ${name} has ${pluralize(shards, "shard")}; no figures on objects`);
   else output.line(`objects    ${objects} in keyspace ${name}${gap}`);
   for (const problem of problems) output.line(`           ${output.paint("yellow", escapeControlChars(problem))}`);
@@ -91,7 +92,10 @@ function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][numbe
 
 const SENDERS_SHOWN = 5;
 
-/** The line `signatures` in the output of `status`. */
+/**
+ * Formats the line `signatures` of `drumline status`. It says whether control messages without a valid signature are
+ * accepted, and who has sent such messages in the last minute.
+ */
 export function signaturesText(status: Pick<DetailedStatus, "controlSignatures" | "unverifiedSenders">): string {
   const senders = status.unverifiedSenders;
   const verb = status.controlSignatures === "require" ? "refused" : "accepted";
@@ -143,7 +147,10 @@ interface Build {
   readonly featureLevel: number;
 }
 
-/** For example "0.2.0/2": version and feature level; "-" if the version is unknown. */
+/**
+ * Formats the version and the feature level of a master or host, for example "0.2.0/2". Returns "-" if the version is
+ * unknown.
+ */
 export function buildText({ version, featureLevel }: Build): string {
   return version === "" ? "-" : `${version}/${featureLevel}`;
 }
@@ -164,6 +171,7 @@ function wantedText(h: HostWanted): string {
   return `draining, ${h.members} of ${pluralize(h.drainedFrom, "member")} left${time}`;
 }
 
+/** The flags of `drumline op list`. */
 export interface OperationFlags {
   readonly all?: boolean;
   readonly shard?: string;
@@ -268,6 +276,7 @@ export async function showEvents(
   );
 }
 
+/** The flags of `drumline plan`, which shows what the masters are doing, and what blocks them. */
 export interface PlanFlags {
   readonly dryRun?: boolean;
   readonly shard?: string;

@@ -32,7 +32,7 @@ export async function waitForKeyspaceSplits({ output, admin }: Pick<Call, "outpu
   const onProgress = ({ shards, growth }: ManagedKeyspace): void => {
     if (growth !== undefined) waiting.progress(`${pluralize(shards.length, "shard")}; ${growth}`);
   };
-  // Do not fail fast: the next leading master continues the splits.
+  // Keep waiting while no master answers (`failFast: false`), because the next leading master continues the splits.
   return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
 }
 

@@ -1,4 +1,4 @@
-/** `drumline backup create|wait|list`, and `master backup`, which is `backup create`. */
+/** `drumline backup create|wait|list`, and `drumline master backup`, which is an alias of `backup create`. */
 import { existsSync } from "node:fs";
 import * as path from "node:path";
 import type { BackupProgress, ListedBackup } from "../../../shared/client/index.js";

@@ -28,8 +28,8 @@ import { keyspaceIn, StoredBackup } from "./stored.js";
 
 const IMPORT_MS = 3_600_000;
 /**
- * The empty membership for a restored snapshot. Its config change index is 1, because a replica with index 0 counts as
- * not having joined yet.
+ * The empty membership for a restored snapshot. Its config change index is 1 instead of 0, because a replica with index
+ * 0 counts as not having joined yet.
  */
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
@@ -48,7 +48,10 @@ export interface RestoreOriginal {
   readonly what: string;
   readonly spec: ShardSpec;
   readonly shardIds: readonly ShardId[];
-  /** The first hash slot of each shard. Absent if all slot ranges have the same size. */
+  /**
+   * Object keys are hashed to slots, and each shard of a keyspace serves one range of slots. This lists the first slot
+   * of each shard's range. Absent if all ranges have the same size.
+   */
   readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
 }
@@ -161,8 +164,8 @@ export async function prepareRestore(
 }
 
 /**
- * Throws DL_ERR_VERSION if the original keyspace has unequal slot ranges, and the feature level is too low to restore
- * them.
+ * Throws DL_ERR_VERSION if the shards of the original keyspace serve ranges of hash slots that differ in size, and the
+ * feature level is too low to restore such ranges.
  */
 export async function checkSlotRangesRestorable({ admin }: Call, { original }: PreparedRestore): Promise<void> {
   if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
@@ -172,8 +175,8 @@ export async function checkSlotRangesRestorable({ admin }: Call, { original }: P
 
 /**
  * Returns the app of the restored shards. Objects keep their storage kind (disk or memory) unless --storage is given,
- * even if the app changes. Shards without objects have no storage to change: --storage is an error for a single such
- * shard, and is ignored for them with --everything.
+ * even if the app changes. Shards without objects have no storage kind to change. If --shard selects such a shard,
+ * --storage is an error. With --everything, --storage is ignored for such shards.
  */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: RestoreCopyFlags): string {
   if (holdsObjects) return appNameForStorage(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
@@ -241,8 +244,9 @@ export async function uploadAndAwaitRestore(
 }
 
 /**
- * Returns the snapshot fields that change if objects are restored into the other storage kind, or undefined if the
- * storage stays. Disk and memory storage have the same payload, so only the snapshot's metadata changes.
+ * Returns the snapshot fields that change if objects that were kept in memory are restored to disk storage, or the
+ * reverse. Returns undefined if the storage kind stays the same. Disk and memory storage have the same payload, so only
+ * the snapshot's metadata changes.
  */
 async function movedOf({ backup, original, order, holdsObjects }: PreparedRestore, from: ShardId) {
   const storage = storageOf(order.app);
@@ -270,7 +274,7 @@ async function send(
   const payload = (bytes: AsyncIterable<Uint8Array>) =>
     holdsObjects ? rewriteSnapshotForRestore(bytes, shardIds) : bytes;
   const { description } = await backup.verify(from);
-  // Clear `isNonVoting`, because the export may come from a non-voting replica.
+  // Clear `isNonVoting`: the export may come from a non-voting replica, but the restored replica must vote.
   const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });
   await upload(call, {
     apiAddress,

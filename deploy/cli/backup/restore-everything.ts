@@ -1,7 +1,7 @@
 /**
  * `drumline restore --everything`. If the masters belong to the backup's deployment and shards are lost, it takes every
- * step needed to make those shards healthy again under their original ids. In a new deployment, or after a deletion, it
- * restores each keyspace and shard as a copy with the original name.
+ * step needed to make those shards healthy again under their original ids. In a new deployment, or after shards were
+ * deleted, it restores each keyspace and shard as a new one (a "copy"), with new shard ids but the original name.
  */
 
 import { checkNotSplitSince } from "../../../master/backup/index.js";
@@ -40,6 +40,9 @@ const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER",
 /** Errors that go away once hosts have started and reported. */
 const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
 
+/**
+ * Runs `drumline restore --everything`, which restores all keyspaces and shards of a backup. Resolves to the exit code.
+ */
 export async function restoreEverything(call: Call, flags: RestoreCopyFlags): Promise<number> {
   const { admin, output } = call;
   const backup = await StoredBackup.open(call, flags.from);
@@ -133,8 +136,8 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
 }
 
 /**
- * Declares unreachable hosts lost, and confirms rebuilt masters. Resolves to a description of what is still pending, or
- * to undefined when both are done.
+ * Declares unreachable hosts lost. Then, if the masters were rebuilt from a backup, confirms that recovery, so that
+ * they act again. Resolves to a description of what is still pending, or to undefined when both steps are done.
  */
 async function settleHosts({ call: { admin }, flags }: Restoring, status: DetailedStatus): Promise<string | undefined> {
   const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
@@ -199,8 +202,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const replaced = new Set<PreparedRestore>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
-    // If an empty keyspace still has the name, the dry run uses a random name to check whether the restored keyspace
-    // fits on the hosts.
+    // The dry run checks whether the restored keyspace fits on the hosts. If an empty keyspace, which is deleted later,
+    // still has the wanted name, the dry run uses a random name instead.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
     const look = () =>
@@ -224,7 +227,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (isInTheWay) await admin.deleteKeyspace(copy.order.name, { deleteShards: true, ...audit(flags) });
     await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
   }
-  // Repeating the command can only continue unfinished restores. So no restore is finished before all have their data.
+  // Finish the restores only now that all of them have their data. If the command is interrupted, repeating it can only
+  // continue unfinished restores.
   for (const copy of copies) {
     const { name } = copy.order;
     const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
@@ -254,8 +258,8 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
 }
 
 /**
- * True if a keyspace with the name to restore exists and is empty. `drumline serve` creates such a keyspace at its
- * first start, and it may be deleted if nobody has used it.
+ * True if the name of the keyspace that is being restored belongs to an existing keyspace, and that keyspace is empty.
+ * `drumline serve` creates such a keyspace at its first start, and it may be deleted if nobody has used it.
  */
 async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);

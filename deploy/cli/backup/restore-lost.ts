@@ -19,7 +19,9 @@ interface LostOrder {
 
 type Children = ReadonlyMap<ShardId, readonly ShardId[]>;
 
-/** Returns, for each shard that a split has retired, the shards into which it was split. */
+/**
+ * Returns a map from each shard that has been split (the parent) to the shards that have replaced it (its children).
+ */
 export async function splitChildrenByParent({ admin }: Call): Promise<Children> {
   return new Map((await admin.shards()).flatMap(({ shardId, splitInto }) => (splitInto ? [[shardId, splitInto]] : [])));
 }

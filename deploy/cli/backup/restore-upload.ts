@@ -7,19 +7,23 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { Call } from "../common/call.js";
 
 const PIECE_MS = 60_000;
-/** Each request costs a round trip, so on a high-latency link it carries up to this many pieces. */
+/**
+ * Maximum number of pieces in one upload request. Each request costs a round trip, so on a high-latency link a request
+ * carries several pieces.
+ */
 const PIECES_MAX = 8;
 
 /** An export to upload, and the API address of the host that receives it. */
 export interface Upload {
   readonly apiAddress: string;
   readonly description: ExportDescription;
-  /** Writes the snapshot. */
+  /** Produces the bytes of the snapshot, and passes them to `output` in order. */
   readonly write: (output: (bytes: Uint8Array) => Promise<void>) => Promise<void>;
   /** Called after the host has received the whole export. */
   readonly use?: (host: ExportClient) => Promise<void>;
 }
 
+/** Sends a shard's export to a host in pieces, and then calls `use`. */
 export async function upload(
   { access, timeoutMs }: Call,
   { apiAddress, description, write, use }: Upload,

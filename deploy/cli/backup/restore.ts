@@ -1,4 +1,7 @@
-/** `drumline restore`: chooses among its three forms, and restores shards whose data is lost everywhere. */
+/**
+ * `drumline restore`: chooses among its three forms: --as, --everything, and the form without either flag. This file
+ * implements the last form, which restores shards whose data is lost on all hosts.
+ */
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
 import { FEATURES } from "../../../shared/types/features.js";
@@ -39,7 +42,7 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** True if some masters lack the backup, so that the backup's directory is not shared. */
+/** True if some masters lack the backup, which shows that its directory is not on a shared file system. */
 async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
   // If the masters cannot list the directory, the restore request will report why.
   const listed = await admin.backups.list(directory).catch(() => []);

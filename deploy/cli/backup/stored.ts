@@ -1,5 +1,6 @@
 /**
- * Reads a stored backup: from this machine, or else through the leading master from any master.
+ * Reads a stored backup. If it is not on this machine, the leading master is asked, which fetches it from whichever
+ * master stores it.
  *
  * Invariant: every defect of a backup is reported as DL_ERR_BACKUP_DAMAGED, and the message names the file.
  */
@@ -44,10 +45,12 @@ export interface VerifiedExport {
 const TEXT_BYTES_MAX = 64 * 1024 * 1024;
 const DAMAGE: readonly string[] = ["DL_ERR_MALFORMED", "DL_ERR_LOGDB_CORRUPT"];
 
+/** Creates a DL_ERR_BACKUP_DAMAGED error with this description. */
 export function backupDamagedError(what: string): OpError {
   return new OpError("DL_ERR_BACKUP_DAMAGED", what);
 }
 
+/** Reads and verifies the files of one backup, which is on this machine or on a master. */
 export class StoredBackup {
   readonly directory: string;
   /** Undefined if it has no readable backup.json. */
@@ -174,7 +177,9 @@ export class StoredBackup {
     });
   }
 
-  /** Runs a read of a shard, and reports any corruption as a damaged backup. */
+  /**
+   * Runs `read`, which reads the export of this shard, and converts any corruption error into DL_ERR_BACKUP_DAMAGED.
+   */
   async checked<T>(shardId: ShardId, read: () => Promise<T>): Promise<T> {
     try {
       return await read();
@@ -190,7 +195,8 @@ export class StoredBackup {
 }
 
 /**
- * Returns a keyspace of the backup, with its shard ids in the order of their slots. Throws DL_ERR_KEYSPACE_NOT_FOUND.
+ * Returns a keyspace of the backup, with its shard ids in the order of the hash slots that the shards serve. Throws
+ * DL_ERR_KEYSPACE_NOT_FOUND.
  */
 export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterView, name: string) {
   const record = keyspaces.get(name);

@@ -21,7 +21,7 @@ interface Options {
 
 /**
  * Sets the change log size of the keyspace `main`. Retries until it succeeds, because the keyspace may not exist yet,
- * or other machines may await their upgrade.
+ * or other machines may still run a version that has no change log.
  */
 export async function applyChangeLog(
   bound: ChangeLogBound,

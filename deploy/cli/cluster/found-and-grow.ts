@@ -1,10 +1,11 @@
 /**
- * `drumline cluster found` and `drumline cluster grow`: prepare the directory of the first machine, and write the
- * settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
+ * The command `drumline cluster found` creates a new deployment of several machines, and `drumline cluster grow`
+ * extends a single-process deployment to several machines. Both prepare the directory of the first machine, and write
+ * the settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
  *
- * Invariants: either command may be interrupted anywhere and repeated. A directory is marked as part of a cluster,
- * which `open` refuses, before its master moves to a new address. Only the first master of the list can store the
- * pending request (growth-file.ts), so one list of masters never founds two deployments.
+ * Invariants: either command may be interrupted anywhere and repeated. Before the master of a directory moves to a new
+ * address, the directory is marked as part of a cluster, so that `open` refuses it. Only the first master of the list
+ * can store the pending request (growth-file.ts), so one list of masters never creates two deployments.
  */
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
@@ -29,7 +30,7 @@ import { checkMachines, machineOf, VOTERS } from "./machines.js";
 const MASTER_PORT = 7400;
 const MASTERS_MAX = 7;
 
-/** Options of both commands. Absent ones are taken from the settings. */
+/** The flags of the commands `cluster found` and `cluster grow`. Absent flags are taken from the settings. */
 export interface ClusterFlags {
   readonly data?: string;
   readonly masters?: string;
@@ -37,7 +38,7 @@ export interface ClusterFlags {
   readonly tlsDir?: string;
 }
 
-/** The environment in which a command runs. */
+/** What the commands `cluster found` and `cluster grow` need besides their flags. */
 export interface ClusterCommandContext {
   readonly configPath: string | undefined;
   /** Asks whether to continue despite warnings. Absent where nobody can answer. */
@@ -52,14 +53,15 @@ interface Order {
   /** The deployment id in the settings, if they have one. */
   readonly named: number | undefined;
   /**
-   * Called just before the irreversible step of `cluster grow`, and may reject to prevent it. Nothing runs on `data` at
-   * that time.
+   * Called just before the irreversible step of `cluster grow`, and may reject to prevent it. No Drumline process uses
+   * the directory `data` at that time.
    */
   readonly beforeMove: (deploymentId: number) => Promise<void>;
 }
 
 /**
- * Runs `cluster found` or `cluster grow`. Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH,
+ * Runs the command `cluster found`, which creates a deployment of several machines, or `cluster grow`, which extends a
+ * single-process deployment to several machines. Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH,
  * DL_ERR_DIRECTORY_LOCKED or DL_ERR_ABORTED.
  */
 export async function foundOrGrowCluster(
@@ -160,8 +162,9 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
 }
 
 /**
- * Records in `data` the request to found a deployment. This also works while a `drumline serve` is waiting on this
- * directory, and has already written serve.json.
+ * Records in the directory `data` the request to create (found) a deployment. This also works if `drumline serve` was
+ * started on this directory first, and is waiting. That process holds the directory's lock, but it has already written
+ * serve.json, so the lock is not needed.
  */
 async function found({ data, first }: Order, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {
@@ -191,7 +194,8 @@ async function grow({ data, first, beforeMove }: Order, deploymentId: number): P
   });
   try {
     const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD };
-    // Read the membership at the end of the log, by a dry run of a move to an address that no master has.
+    // This call changes nothing. It is a dry run of moving the master to an address that no master has, and serves only
+    // to read the membership at the end of the log.
     const { before, replicaId } = await shrinkToSurvivors({ ...place, target: "nowhere:0", dryRun: true });
     const earlier = (await readServeFile(data))?.mode === "cluster" ? await readGrowth(data) : undefined;
     const hasMoved = before.voters.get(replicaId) === first;
@@ -228,7 +232,7 @@ const FILE_HEADER = " One Drumline deployment. Give every machine this file; nev
 /** Not readable for others, because NATS URLs may contain a password. */
 const NEW_FILE_MODE = 0o600;
 
-/** The settings that both commands write. */
+/** The settings that the commands `cluster found` and `cluster grow` write to drumline.yaml. */
 interface SharedSettings {
   readonly deploymentId?: number;
   readonly masters?: readonly string[];

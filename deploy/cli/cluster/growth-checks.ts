@@ -1,7 +1,7 @@
 /**
  * The checks that `drumline cluster grow` makes on the first machine, before its irreversible step. Settings that
- * `serve` would always reject are errors. Names and ports may still change before the start, so problems with them are
- * only warnings ("doubts").
+ * `serve` would always reject are errors. The addresses of machine names, and which ports are free, may still change
+ * before `serve` starts, so problems with them are only warnings ("doubts").
  */
 
 import { checkSchedules } from "../../../master/loop/index.js";
@@ -23,8 +23,9 @@ import { checkPort } from "./ports.js";
 const PROCESS_OFFSETS = [0, 1, 2];
 
 /**
- * Checks `config`, the settings of the first machine, on which nothing runs at the moment. Resolves to one sentence for
- * each warning. Rejects with DL_ERR_INVALID_CONFIG.
+ * Checks `config`, the settings of the first machine, before `cluster grow` takes its irreversible step. No Drumline
+ * process runs on that machine at the moment. Resolves to one sentence for each warning. Rejects with
+ * DL_ERR_INVALID_CONFIG.
  */
 export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolve): Promise<string[]> {
   const settings = machineSettingsOf(config);

@@ -1,7 +1,8 @@
 /**
- * `growth.json` in the first machine's directory, which records a pending `cluster found` or `cluster grow` request.
- * The file is on the same disk as the data, so a machine that comes back empty has no such request, whatever its
- * command line and settings say. The file is removed when the request has been carried out.
+ * `growth.json` in the first machine's directory, which records a pending request of the command `cluster found` or
+ * `cluster grow`. The file is on the same disk as the data. So a machine that has lost its disk has lost the request
+ * too, and does not create the deployment a second time, whatever its command line and settings say. The file is
+ * removed when the request has been carried out.
  */
 import { join } from "node:path";
 import { z } from "zod";
@@ -18,8 +19,8 @@ const SCHEMA = z.object({
   /** Raft address of the master that runs in this directory. */
   master: z.string(),
   /**
-   * "move": shard 0 may still have the old address. "order": some admin requests have not been sent yet. "copy": the
-   * masters have all requests, and are copying the data.
+   * How far the request has got. "move": the membership of shard 0 may still have the master's old address. "order":
+   * some admin requests have not been sent yet. "copy": the masters have all requests, and are copying the data.
    */
   step: z.enum(["move", "order", "copy"]),
   /** Lineage of shard 0 before and after its master has moved. */
@@ -27,7 +28,10 @@ const SCHEMA = z.object({
   lineage: z.int().min(0),
 });
 
-/** A `cluster found` or `cluster grow` request that is not yet carried out. */
+/**
+ * The content of growth.json: a request that is not yet carried out, either to create a cluster (the command
+ * `cluster found`) or to extend a single process to a cluster (`cluster grow`).
+ */
 export type PendingGrowth = z.infer<typeof SCHEMA>;
 
 /** Reads growth.json, or resolves to undefined if the directory has none. Rejects with DL_ERR_LOGDB_CORRUPT. */

@@ -1,7 +1,8 @@
 /**
- * Carries out the pending `cluster found` or `cluster grow` request in growth.json. It runs on the first machine, and
- * makes the admin calls that an operator would make. It waits for all machines, because a shard with two voters is
- * unavailable more often than a shard with a single voter.
+ * Carries out the request that the command `cluster found` or `cluster grow` has left in growth.json. It runs on the
+ * first machine, and makes the admin calls that an operator would make. It waits until all machines are up. Adding them
+ * one at a time would leave the shards with two voters for a while, and a shard with two voters is unavailable more
+ * often than a shard with a single voter.
  *
  * Invariants: each iteration compares the deployment with the request, so it may be interrupted anywhere. Once the
  * masters have received all admin requests, nothing more is changed, so an operator's later decisions are not undone.
@@ -25,6 +26,7 @@ import {
 const ROUND_MS = 500;
 const AUDIT = { reason: "growth to several machines" };
 
+/** The options of `carryOutGrowth`, which extends a deployment from its first machine to all of them. */
 export interface GrowthOptions {
   readonly data: string;
   readonly admin: MasterClient;
@@ -38,8 +40,8 @@ export interface GrowthOptions {
 }
 
 /**
- * Carries out the request. Resolves when the deployment can survive the loss of a machine, or to undefined when
- * `signal` aborts. Never rejects.
+ * Carries out the request in growth.json: adds the other machines' masters, and gives the shards their voters. Resolves
+ * when the deployment can survive the loss of a machine, or to undefined when `signal` aborts. Never rejects.
  */
 export async function carryOutGrowth(
   growth: PendingGrowth,
@@ -81,7 +83,8 @@ async function giveOrders({ kind }: PendingGrowth, { admin, masters, shards, sto
   const absent = absentMachines(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
   const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
-  // Create the keyspace before adding the masters, so that a deployment without its keyspace never looks complete.
+  // Create the keyspace before adding the masters, so that the deployment cannot have all its masters, and therefore
+  // look complete, while its keyspace is missing.
   if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
     await admin.createKeyspace(MAIN, {
       app: appNameForStorage(MAIN, storage),

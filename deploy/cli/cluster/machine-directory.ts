@@ -2,8 +2,8 @@
  * Claims the data directory for one machine of a cluster.
  *
  * Invariant: the data of a single-process deployment runs on several machines only after `drumline cluster grow`, and
- * then only on the machine that growth.json names. A copy of the data on another machine would continue as a second
- * deployment.
+ * then only on the machine that growth.json names. Otherwise a copy of the data on another machine would continue as a
+ * second deployment.
  */
 import { existsSync } from "node:fs";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";

@@ -19,7 +19,10 @@ export interface MachineSettings {
   readonly master: { readonly raftAddress: string; readonly values: MasterConfig } | undefined;
   /** The settings of the machine's first host. */
   readonly host: NodeHostConfig;
-  /** Raft addresses of the masters and spares beside which `serve` runs NATS servers; empty if `nats` names others. */
+  /**
+   * Raft addresses of the masters and spare masters on whose machines `serve` also runs a NATS server. Empty if the
+   * setting `nats` names external servers.
+   */
   readonly withNats: readonly string[];
 }
 
@@ -57,9 +60,9 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
 }
 
 /**
- * Returns the settings for the NATS servers that `serve` runs itself. With TLS, control signatures are required by
- * default: clients also have certificates that NATS accepts, so only signatures keep them from sending requests to
- * hosts.
+ * Returns the settings for the NATS servers that `serve` runs itself. With TLS, the control messages between masters
+ * and hosts must be signed by default. The reason is that clients also have certificates that NATS accepts, so only
+ * signatures keep them from sending requests to hosts.
  */
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
@@ -79,8 +82,8 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
 }
 
 /**
- * Returns the address settings of the master. Explicit addresses in the settings apply to the host, and the master
- * takes only the interface from `httpAddress`.
+ * Returns the address settings of the master. Explicit addresses in the settings apply to this machine's host, not to
+ * its master. From `httpAddress` the master takes only the network interface, and uses its own port.
  */
 function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
   const ports = parseHostPort(raftAddress)?.port ?? 0;

@@ -7,7 +7,7 @@ import { parseHostPort } from "../../../shared/input/host-port.js";
 
 /** The number of voters that survives the loss of one machine. */
 export const VOTERS = 3;
-/** Distance of the ports of `nats-server` from the Raft port of the master, which uses three ports itself. */
+/** Offsets of the ports of `nats-server` from the master's Raft port. The master itself uses the offsets 0 to 2. */
 export const NATS_OFFSETS = { clients: 3, routes: 4 } as const;
 const PORT_MAX = 65_535 - NATS_OFFSETS.routes;
 

@@ -1,8 +1,9 @@
 /**
  * The process of the master that `drumline serve` runs on one of several machines; run-cluster.ts starts it.
  *
- * Invariant: an empty directory becomes a master only if running masters have added it, or if it has a pending
- * `cluster found` request and every other machine in `masters` confirms that it runs no master.
+ * Invariant: an empty directory becomes a master only if running masters have added it, or if it creates a new
+ * deployment. For the latter it needs a pending request of the command `cluster found`, and every other machine in
+ * `masters` must confirm that it runs no master.
  */
 import "../process/quiet-grpc.js";
 import { checkSchedules } from "../../../master/loop/index.js";
@@ -42,8 +43,8 @@ const lifecycle = new ProcessLifecycle(json);
 const logger = loggerOf(output, values.logLevel);
 
 /**
- * Waits until this master may start. Resolves to the running masters' membership if they have added it, or to undefined
- * if it restarts on its own data or founds the deployment.
+ * Waits until this master may start. If the running masters have added it as a new member, resolves to their
+ * membership. Resolves to undefined if it restarts on its own data, or creates a new deployment.
  */
 async function untilMember(
   present: readonly number[],
@@ -59,8 +60,8 @@ async function untilMember(
     const known = await askMasters(apiAddresses, deploymentId, access, waiting);
     const here = known?.members.find((member) => member.raftAddress === raftAddress);
     const isAdded = known?.led === true && here?.role === "nonVoting" && here.replicaId > Math.max(0, ...present);
-    // Pass on the answer only if it says that this master was added. A master that is replaying its log may still
-    // report the address from before `cluster grow`.
+    // Return `known` only if it says that this master was added. Any other answer may be outdated: a master that is
+    // replaying its log may still report the address from before `cluster grow`.
     if (isAdded || present.length > 0) return isAdded ? known : undefined;
     const growth = await readGrowth(data);
     const founds = growth?.kind === "found" && growth.step === "order" && known === undefined;
@@ -121,7 +122,7 @@ async function open(): Promise<void> {
     if (growth !== undefined) await confirmMove(master.store, master.options.env, growth);
     parent.sendReady();
   } catch (error) {
-    // The failure must be sent before `lifecycle` closes the channel.
+    // Send the failure to the parent process now, before `lifecycle` closes the IPC channel.
     await parent.sendFailure(error);
     throw error;
   }

@@ -1,6 +1,7 @@
 /**
  * Runs `nats-server` beside a master, for deployments whose settings name no NATS servers. The servers of all masters
- * form one cluster. With certificates it uses those of the machine, and lets in only holders of a certificate.
+ * form one cluster. If TLS is configured, the server uses the machine's certificate, and accepts only peers that have a
+ * certificate.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -23,12 +24,12 @@ const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${P
 /** Interval of the check for renewed certificates. Hosts reload their certificates at the same interval. */
 const RENEWAL_MS = 10_000;
 const TLS_TIMEOUT_S = 5;
-/** Debian installs the program in /usr/sbin, which is on the PATH of root only. */
+/** Folders that are appended to PATH. Debian installs nats-server in /usr/sbin, which is on the PATH of root only. */
 const SYSTEM_FOLDERS = ["/usr/local/sbin", "/usr/sbin"];
 
-/** Where one server listens, and whom it joins. */
+/** The settings of one nats-server: where it listens, and with which other servers it forms a cluster. */
 export interface NatsServerOptions {
-  /** Raft addresses of all masters, and of the one on this machine. */
+  /** Raft addresses of all masters. `own` is the Raft address of the master on this machine. */
   readonly masters: readonly string[];
   readonly own: string;
   readonly listenHost: string;
@@ -81,8 +82,8 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
   const routes = others.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.routes)}`);
-  // NATS servers connect to the servers that they learn of from others. Without this they would use an IP address,
-  // which the certificates do not contain.
+  // NATS servers connect to the servers that they learn of from others. Without `advertise` they would use an IP
+  // address, which the certificates do not contain.
   const advertise = withPortOffset(own, NATS_OFFSETS.routes);
   return {
     server_name: own,
@@ -112,8 +113,8 @@ function start(path: string, { tls, logger }: NatsServerOptions, listener: Child
     const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/.exec(line) ?? [];
     if (text === "Server is ready") listener.ready(undefined);
     if (level === "FTL") listener.failed(new OpError("DL_ERR_INVALID_CONFIG", `${PROGRAM}: ${text}`));
-    // Before they connect, hosts of 0.8 and older probe the server and hang up, which the server logs as a failed
-    // handshake.
+    // Hosts of Drumline 0.8 and older probe the server and hang up before they connect. The server logs that as a
+    // failed handshake, which is harmless.
     const isNoise = level === "INF" || /TLS handshake error: (EOF|.*reset by peer)/.test(text);
     logger[isNoise ? "debug" : "warn"]({ text }, PROGRAM);
   });

@@ -20,7 +20,7 @@ type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
 /** The state of the deployment, as the leading master reports it. */
 export interface DeploymentFacts {
   readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
-  /** What the replacement of a master waits for. */
+  /** If a lost master is to be replaced, a sentence that says what the replacement waits for. */
   readonly replacement?: string;
   readonly hosts: readonly Host[];
   readonly shards: readonly Shard[];
@@ -45,7 +45,7 @@ export async function fetchDeploymentFacts(admin: MasterClient): Promise<Deploym
   return { masters, replacement, hosts, shards: shards.filter(({ state }) => state !== "tombstoned"), keyspaces };
 }
 
-/** The machines of these masters on which no host is up. */
+/** Returns the machines on which no host is up, among those of the masters whose Raft addresses are `listed`. */
 export function absentMachines(listed: readonly string[], hosts: readonly Host[]): string[] {
   const up = new Set(hosts.filter(({ state }) => state === "up").map(({ raftAddress }) => machineOf(raftAddress)));
   return listed.map(machineOf).filter((machine) => !up.has(machine));

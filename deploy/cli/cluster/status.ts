@@ -10,8 +10,8 @@ import { assessFaultTolerance, type FaultToleranceStatus, fetchDeploymentFacts, 
 
 const POLL_MS = 500;
 /**
- * Waiting does not help against these errors. Other errors can come from masters that are starting or electing a
- * leader.
+ * Matches the codes of permanent errors, which end the command even with --wait. Other errors can come from masters
+ * that are starting or electing a leader.
  */
 const LASTING = /^DL_ERR_(PERMISSION_DENIED|VERSION|INVALID_)/;
 

@@ -6,8 +6,9 @@ import { parseHostPort } from "../../../shared/input/host-port.js";
 const ANSWER_MS = 2_000;
 
 /**
- * True only if the machine says that nobody listens at this `host:port`. A proxy in front of the port, as for
- * containers, says that by closing the connection immediately.
+ * True only if the machine refuses a connection to this `host:port`, which proves that nobody listens there. A
+ * connection that is closed immediately counts as refused, because that is what a proxy in front of an unused port
+ * does, such as a container's.
  */
 export function isNobodyListening(address: string): Promise<boolean> {
   const { host = "", port = 0 } = parseHostPort(address) ?? {};

@@ -1,7 +1,8 @@
 /**
- * Credentials of a command for masters and hosts: the certificate given by tlsDir, or tlsCa, tlsCert and tlsKey (in
- * DRUMLINE_TLS_… or the configuration file), or the token in DRUMLINE_TOKEN. There is no option for the token, because
- * other users can see command lines.
+ * The credentials with which a CLI command calls masters and hosts: a certificate, or the token in DRUMLINE_TOKEN. The
+ * certificate is given by the setting tlsDir, or by tlsCa, tlsCert and tlsKey. These settings come from the variables
+ * DRUMLINE_TLS_… or from the configuration file. There is no option for the token, because other users can see command
+ * lines.
  */
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
 import { type TlsFiles, tlsFilesIn } from "../../../shared/config/tls-directory.js";
@@ -12,6 +13,7 @@ export function accessOf(configPath: string | undefined, warn?: (text: string) =
   return new Access(credentialsOf(configPath, warn));
 }
 
+/** Reads the paths of the TLS files, and the token, from the environment and the configuration file. */
 export function credentialsOf(configPath: string | undefined, warn?: (text: string) => void): ClientAccess {
   const settings = configFileKeys(configPath);
   const text = (key: string, env: string): string | undefined => {

@@ -4,7 +4,7 @@ import { OpError } from "../../../shared/errors.js";
 
 /**
  * Prompts the user, and returns the trimmed input. Without a terminal it rejects with DL_ERR_INVALID_ARGUMENT, and the
- * error suggests the flag `instead`.
+ * error suggests the alternative in `instead`, such as "--deployment <id>".
  */
 export async function ask(question: string, instead: string): Promise<string> {
   if (!process.stdin.isTTY) {

@@ -9,16 +9,22 @@ export interface Call {
   readonly output: Output;
   readonly configPath: string | undefined;
   readonly timeoutMs: number;
-  /** A client for the masters. Its calls have the timeout above, and it is closed after the command. */
+  /** A client for the masters. Its calls have the timeout `timeoutMs`, and it is closed after the command. */
   readonly admin: MasterClient;
   /** Credentials for clients of hosts. */
   readonly access: Access;
-  /** Closes `admin`. Its next use reads the addresses of the masters and the credentials again. */
+  /**
+   * Closes the client in `admin`. The next use of `admin` creates a new client, for which the addresses of the masters
+   * and the credentials are read again.
+   */
   disconnect?(): void;
 }
 
 /** The implementation of a command. If its result is a number, that is the exit code. */
 export type Action = (call: Call) => unknown;
 
-/** Wraps the implementation of a command as an action handler for Commander. */
+/**
+ * A function that wraps the implementation of a CLI command as an action handler for Commander, the argument parser.
+ * The handler creates the `Call` that the implementation receives.
+ */
 export type Run = (action: Action) => () => Promise<void>;

@@ -30,7 +30,8 @@ export function readConfigFile(path: string | undefined): ConfigFile | undefined
 }
 
 /**
- * Resolves a relative path against the working directory, or if the file is not there, against the configuration file.
+ * Resolves a relative path against the working directory. If no file exists there, tries `folder`, the directory of the
+ * configuration file.
  */
 function locate(folder: string, path: string): string {
   if (isAbsolute(path) || existsSync(path)) return path;
@@ -38,7 +39,10 @@ function locate(folder: string, path: string): string {
   return existsSync(beside) ? beside : path;
 }
 
-/** All keys with their values; empty without a file. Throws DL_ERR_INVALID_CONFIG. */
+/**
+ * Returns all keys of the configuration file with their values, or an empty map if there is no file. Throws
+ * DL_ERR_INVALID_CONFIG.
+ */
 export function configFileKeys(path: string | undefined): ReadonlyMap<string, FileEntry> {
   const file = readConfigFile(path);
   if (file === undefined) return new Map();

@@ -13,6 +13,7 @@ export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fa
 /** The parts of an OpError that are shown. */
 type Failure = Pick<OpError, "code" | "message" | "hint" | "outcome" | "retryable">;
 
+/** What a failed CLI command prints on stderr, and its exit code. */
 export interface FailureReport {
   readonly text: string;
   readonly exitCode: number;
@@ -25,6 +26,9 @@ interface Invocation {
   readonly helpCommand: string;
 }
 
+/**
+ * Finds out from the raw arguments which subcommand was typed, and whether --json was given, for reporting an error.
+ */
 export function parseInvocation(program: Command, args: readonly string[]): Invocation {
   const end = args.indexOf("--");
   const words = end < 0 ? args : args.slice(0, end);
@@ -60,13 +64,15 @@ const NO_FILES_HINT =
 export function fatalText(error: unknown, json = false): string {
   const { code, outcome, retryable } = isOpError(error) ? error : new OpError("DL_ERR_STORAGE_FAILED");
   const message = errorText(error);
-  // Without file descriptors the Raft log cannot open its next file, although nothing is wrong with the disk.
+  // A process that has run out of file descriptors cannot open the next file of the Raft log. Nothing is wrong with the
+  // disk then, so this case gets its own hint.
   const lacksFiles = /\bE[MN]FILE\b|too many open files/i.test(message);
   if (isOpError(error) && !lacksFiles) return failureText(error, json);
   const hint = lacksFiles ? NO_FILES_HINT : "check the disk, then start it again";
   return failureText({ code, message, hint, outcome, retryable }, json);
 }
 
+/** Formats an error for stderr: a line with its code and a line with advice, or one JSON object. */
 export function failureText({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
   if (json) return `${escapeJson(JSON.stringify({ error: { code, message, hint, outcome, retryable } }))}\n`;
   return `drumline: ${code}: ${oneLine(message)}\ntry: ${hint}\n`;
@@ -78,7 +84,7 @@ function oneLine(text: string): string {
 
 /**
  * True if a name or network interface does not exist yet, for example while the machine boots. Another start may
- * succeed. grpc-js reports both only as text.
+ * succeed. The message is matched, because grpc-js reports these two cases only as text.
  */
 function isMissing(cause: unknown): boolean {
   return (

@@ -1,6 +1,6 @@
 /**
  * Shows hosts in tables and texts: by their label `name`, or by the first 8 characters of their id. Every command
- * accepts both.
+ * accepts either form as an argument.
  */
 
 import type { MasterClient } from "../../../shared/client/index.js";

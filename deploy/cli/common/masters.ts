@@ -13,8 +13,9 @@ import { configFileKeys } from "./config-file.js";
 const DEFAULT_MASTER = "127.0.0.1:7401";
 
 /**
- * Returns the addresses of the admin APIs, in the order in which to try them. `note` is called if the configuration
- * file contains no masters, because the default may belong to another deployment on this machine.
+ * Returns the addresses of the admin APIs, in the order in which to try them. If the configuration file lists no
+ * masters, the default address is used. `note` then gets a warning, because the master at that address may belong to
+ * another deployment on this machine.
  */
 export function masterAddresses(
   flag: string | undefined,
@@ -32,7 +33,7 @@ export function masterAddresses(
 
 /**
  * Parses `--master`, which has addresses of admin APIs or a data directory. In contrast, the setting `masters` has Raft
- * addresses, whose ports are lower by one.
+ * addresses. A master's Raft port is its admin API port minus one.
  */
 function listedHere(flag: string, configPath: string | undefined): readonly string[] {
   const addresses = splitList(flag);
@@ -43,8 +44,8 @@ function listedHere(flag: string, configPath: string | undefined): readonly stri
 }
 
 /**
- * Returns the admin addresses for a data directory. For a single process that is its socket. The directory of a cluster
- * machine has no socket, so the masters come from the deployment's settings.
+ * Returns the admin addresses for a data directory. For a single-process deployment, that is the Unix socket in the
+ * directory. The directory of a cluster machine has no socket, so the masters come from the deployment's settings.
  */
 function mastersOfDirectory(data: string, configPath: string | undefined): readonly string[] {
   const deploymentId = clusterIdOf(data);
@@ -77,7 +78,9 @@ export function configuredMasters(configPath: string | undefined): readonly stri
   return listedMasters(configFileKeys(configPath)) ?? [];
 }
 
-/** Reads only the setting `masters`. The processes validate all others. */
+/**
+ * Reads and validates only the setting `masters`. The other settings are validated by the master and host processes.
+ */
 function listedMasters(entries: ReadonlyMap<string, FileEntry>): readonly string[] | undefined {
   const misspelled = [...entries.keys()].find((key) => key !== "masters" && key.toLowerCase() === "masters");
   if (misspelled !== undefined) {

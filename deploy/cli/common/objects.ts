@@ -27,6 +27,7 @@ export async function withKeyspace<T>(
   }
 }
 
+/** Runs `drumline object status`, which prints each shard's object count, pending tasks, versions and failures. */
 export async function showObjects(call: Call, keyspace: string): Promise<void> {
   const { output } = call;
   const shards = await withKeyspace(call, keyspace, (client) => client.status());
@@ -133,7 +134,10 @@ export function objectDataStatusLines(shards: readonly ObjectShardStatus[]): str
   return lines;
 }
 
-/** Describes the versions of each object type in a shard, for example "account: code 1 and 2, states up to 1". */
+/**
+ * Describes the versions of each object type in a shard. For example, "account: code 1 and 2, states up to 1" means
+ * that the hosts run the versions 1 and 2 of `account`, and that 1 is the highest version that has written a state.
+ */
 function versionsText(shard: ObjectShardStatus): string {
   const texts = typesOf([shard]).map((type) => {
     const code = new Set(Object.values(shard.versions).flatMap((versions) => versions[type] ?? []));

@@ -14,11 +14,12 @@ export const POLL_MS = 1_000;
 /** Options for a wait without a time limit. The wait still fails like every other command when no master answers. */
 export const UNTIL_DONE = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true } as const;
 
+/** Prints the output of a CLI command: results on stdout, as text or JSON, and remarks on stderr. */
 export class Output {
   readonly json: boolean;
   /** Replaces host ids by names in a text from the masters. It has an effect only after `learnNames`. */
   named = (text: string): string => text;
-  /** Looks up the names for `named` if this answer of the masters mentions a host. Never fails. */
+  /** If this answer of the masters contains a host id, fetches the host names that `named` needs. Never fails. */
   learnNames = async (_answer: unknown): Promise<void> => {};
   readonly #colours: boolean;
 
@@ -52,8 +53,8 @@ export class Output {
   }
 
   /**
-   * Columns are as wide as their content. The last one is not padded. Cells are escaped, because they may contain user
-   * input.
+   * Prints a table. Columns are as wide as their content. The last one is not padded. Cells are escaped, because they
+   * may contain user input.
    */
   table(headers: readonly string[], rows: readonly (readonly Cell[])[]): void {
     const cells = rows.map((row) => row.map(escapedCell));

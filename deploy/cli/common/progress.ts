@@ -4,8 +4,8 @@ import type { Output } from "./output.js";
 const INTERVAL_MS = 5_000;
 
 /**
- * Prints a progress line if one is due. Call it after each item. It needs no timer, so it also works in a synchronous
- * loop.
+ * A function that prints a progress line if one is due. Call it after each item. It needs no timer, so it also works in
+ * a synchronous loop.
  */
 export type ShowProgress = (text: () => string) => void;
 

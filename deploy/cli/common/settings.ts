@@ -13,14 +13,17 @@ import {
 } from "../../../shared/config/index.js";
 import { readConfigFile } from "./config-file.js";
 
+/** The parsed options of a command line, by their names in camel case. */
 export type Flags = Readonly<Record<string, unknown>>;
 
+/** The type of the function `addSettings`, which adds a command-line option for each setting of a process. */
 export type AddSettings = (command: Command, kind: ProcessKind) => Command;
 
 /** Adds one option per setting, and shorter forms of some. */
 export function addSettings(command: Command, kind: ProcessKind): Command {
   for (const { flag, help, defaultText } of settingsOf(kind)) {
-    // The default appears only in the help text: a default of the option would override variables and the file.
+    // The default appears only in the help text. If the option itself had a default, that value would override the
+    // environment variables and the configuration file.
     const shown = defaultText === "" ? help : `${help} (default ${defaultText})`;
     command.addOption(new Option(`${flag} <value>`, shown));
   }
@@ -63,7 +66,10 @@ export function loadSettings<Kind extends ProcessKind>(
   return addedTo(loadConfig(kind === "serve" ? "serve" : "nodehost", { ...sources, flags: long }), loaded);
 }
 
-/** Merges labels by key, where the flag wins, and the lists of apps. */
+/**
+ * Adds the labels and apps from --label and --app-module (in `loaded`) to those from the other sources (in `below`). If
+ * both have a label with the same key, the flag wins.
+ */
 function addedTo<Kind extends ProcessKind>(
   below: LoadedConfig<"nodehost" | "serve">,
   loaded: LoadedConfig<Kind>,

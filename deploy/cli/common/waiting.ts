@@ -30,7 +30,10 @@ export class WaitReporter {
     this.#output.note(this.#output.named(escapeControlChars(text)));
   }
 
-  /** Pauses before the next poll. The first reason is printed immediately. */
+  /**
+   * Prints what the command is waiting for, and pauses before the next poll. The first line is printed immediately, and
+   * later lines are limited as in `progress`.
+   */
   async pause(reason: string): Promise<void> {
     if (this.#last === "") this.#say(`waiting for ${reason}`);
     else this.progress(`waiting for ${reason}`);

@@ -15,7 +15,10 @@ export function parseIdArgument(name: string, word: string): number {
   throw invalid(mismatch(name, word, "an id"));
 }
 
-/** Parses a non-negative integer of up to nine digits. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Parses a command-line argument as a non-negative integer of up to nine digits. `name` is for the error message.
+ * Throws DL_ERR_INVALID_ARGUMENT.
+ */
 export function count(name: string, word: string): number {
   if (/^\d{1,9}$/.test(word)) return Number(word);
   throw invalid(mismatch(name, word, "a number"));
@@ -58,6 +61,7 @@ export async function hostIdsOf(admin: MasterClient, words: readonly string[], m
   return [...named, ...placed.filter((hostId) => !named.includes(hostId))];
 }
 
+/** The flags that set a shard's numbers of voters, non-voting members and witnesses, and its placement rules. */
 export interface MemberFlags {
   readonly voters?: string;
   readonly nonVoters?: string;

@@ -1,4 +1,7 @@
-/** The app of the demo's hosts: `kv`, whose updates never return once the process has got SIGUSR2. */
+/**
+ * The app of the demo's hosts. It is `kv`, except that its updates never return once the process has received SIGUSR2.
+ * The demo uses that signal to simulate a state machine that hangs.
+ */
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, ConcurrentStateMachine } from "../../../nodehost/index.js";
 import { assert } from "../../../shared/assert.js";
@@ -15,4 +18,5 @@ async function create(shardId: number, replicaId: number): Promise<ConcurrentSta
   return machine;
 }
 
+/** The `kv` app, changed so that its state machines hang after SIGUSR2. */
 export const app: App = { name: "kv", kind: "concurrent", create };

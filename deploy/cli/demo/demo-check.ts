@@ -4,7 +4,10 @@
  */
 import { keyOf, type ShardLedger } from "./demo-writer.js";
 
-/** Values of one shard that were read through one host: by key, in order, including duplicates. */
+/**
+ * The values of one shard, as read through one host. For each key, `values` lists the appended values in order,
+ * including duplicates.
+ */
 export interface HostRead {
   readonly address: string;
   readonly values: ReadonlyMap<string, readonly number[]>;
@@ -18,7 +21,10 @@ export interface WriteCheck {
   readonly double: number;
   /** Writes with an unknown outcome that were applied. */
   readonly unknownApplied: number;
-  /** Acknowledged writes that were read only through the host that acknowledged them. */
+  /**
+   * Number of acknowledged writes that could be checked only through the host that acknowledged them, because no other
+   * host was read.
+   */
   readonly unwitnessed: number;
   /** The first findings, one line each. */
   readonly findings: readonly string[];
@@ -26,6 +32,7 @@ export interface WriteCheck {
 
 const FINDINGS_MAX = 10;
 
+/** Compares the recorded outcomes of the demo's writes to one shard with the values that were read back. */
 export function checkShard(ledger: ShardLedger, reads: readonly HostRead[]): WriteCheck {
   const { shardId, fates } = ledger;
   const findings: string[] = [];
@@ -73,7 +80,7 @@ export function sumChecks(checks: readonly WriteCheck[]): WriteCheck {
   };
 }
 
-/** Parses the value of a key, which `append` has created: "3,67,131,". */
+/** Parses the value of a key into the numbers that the writers have appended to it, for example "3,67,131,". */
 export function parseValues(text: string): number[] {
   return text
     .split(",")

@@ -9,7 +9,7 @@ import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./de
 
 /**
  * Timeout of a write. It is long, so that a slow answer still counts. It does not affect the measured gaps between
- * writes (see `HEDGE_MS` in demo-writer.ts).
+ * writes, because a writer starts another write without waiting for this timeout (see `HEDGE_MS` in demo-writer.ts).
  */
 const WRITE_TIMEOUT_MS = 3_000;
 /**
@@ -19,18 +19,19 @@ const WRITE_TIMEOUT_MS = 3_000;
 const PACE_MS = 20;
 const PACE_MS_PER_SHARD = 4;
 /**
- * Maximum interval between the writes of a shard. With a longer interval, the gap between two writes would measure the
- * interval and not the shard.
+ * Maximum interval between the writes of a shard. The demo measures a shard's outages as the gaps between its
+ * acknowledged writes. With a longer interval, these gaps would show the interval instead.
  */
 const PACE_MAX_MS = 200;
 
+/** Counts of the demo's writes by outcome, summed over all shards. */
 export interface LoadTotals {
   readonly acked: number;
   readonly unknown: number;
   readonly refusals: number;
   /** The longest time without an acknowledged write, over all shards. */
   readonly maxGapMs: number;
-  /** The shard with this gap, and the time at which it ended (performance.now). */
+  /** The shard that had the gap `maxGapMs`, and the time at which that gap ended (from `performance.now`). */
   readonly maxGapShardId: number;
   readonly maxGapEndedMs: number;
 }

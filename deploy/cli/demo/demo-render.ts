@@ -1,6 +1,7 @@
 /** Formats the demo's live status as lines of text. */
 import { styleText } from "node:util";
 
+/** The data for one host's line in the demo's live status. */
 export interface HostLine {
   readonly name: string;
   /** The state that masters report. "killed" if the process has ended and no master has noticed yet. */
@@ -9,6 +10,7 @@ export interface HostLine {
   readonly leaders: number;
 }
 
+/** The data for one shard's cell in the demo's live status. */
 export interface ShardLine {
   readonly shardId: number;
   readonly state: string;
@@ -16,6 +18,7 @@ export interface ShardLine {
   readonly members: readonly { readonly host: string; readonly is: "leader" | "running" | "missing" }[];
 }
 
+/** The data that the demo's live status shows at one moment (not a Raft snapshot). */
 export interface StatusSnapshot {
   readonly hosts: readonly HostLine[];
   readonly shards: readonly ShardLine[];
@@ -26,6 +29,7 @@ export interface StatusSnapshot {
   readonly maxGapMs: number;
 }
 
+/** The data for the line that shows one step of the demo. `tookMs` is undefined while the step runs. */
 export interface PhaseLine {
   readonly text: string;
   readonly tookMs: number | undefined;
@@ -53,6 +57,7 @@ export function renderPhase(phase: PhaseLine, paint: Paint): string {
     : `${paint("green", "✔")} ${phase.text}${took}`;
 }
 
+/** The size of the terminal, in characters. */
 export interface Screen {
   readonly columns: number;
   readonly rows: number;

@@ -26,7 +26,10 @@ export interface DemoReport {
    * most 3 election timeouts.
    */
   readonly maxWriteGapMs: number;
-  /** The phase in which this gap ended: "start", "host kill", "master kill", "repair" or "return". */
+  /**
+   * The phase of the demo in which the gap `maxWriteGapMs` ended: "start", "host kill", "master kill", "repair" or
+   * "return".
+   */
   readonly maxWriteGapDuring: string;
   readonly electionTimeoutMs: number;
   readonly ackedWrites: number;
@@ -41,6 +44,7 @@ export interface DemoReport {
   readonly totalMs: number;
 }
 
+/** Whether the demo has passed, and if not, why. */
 export interface Verdict {
   readonly ok: boolean;
   /** One line each; empty if `ok` is true. */

@@ -5,6 +5,7 @@ import type { LocalCluster } from "../local/local-cluster.js";
 import type { Load } from "./demo-load.js";
 import type { HostLine, ShardLine, StatusSnapshot } from "./demo-render.js";
 
+/** The options of `StatusFeed`, which collects the demo's live status. */
 export interface FeedOptions {
   readonly cluster: LocalCluster;
   readonly load: Load;
@@ -67,7 +68,7 @@ export class StatusFeed {
       const row = this.#hosts.find((one) => one.hostId === member.hostId);
       const seen = row?.state ?? "starting";
       const state = !member.process.running && seen === "up" ? "killed" : seen;
-      // The last report of a killed host still contains its old leaderships.
+      // Show no leaders for a killed host, although its last report still contains its old leaderships.
       const leaders = member.process.running ? (row?.leaders ?? 0) : 0;
       return { name: member.name, state, replicas: row?.members ?? 0, leaders };
     });

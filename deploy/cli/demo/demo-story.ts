@@ -15,6 +15,7 @@ import { StatusFeed } from "./demo-status.js";
 import { checkWrites, HostInfoFetcher, replicasEqual, votersIfFullyReplicated } from "./demo-verify.js";
 import type { DemoView } from "./demo-view.js";
 
+/** The size and the timing of the deployment that the demo runs. */
 export interface StoryOptions {
   /** Number of NodeHosts. Must be larger than `voters`, or the shards could not be repaired. */
   readonly hosts: number;
@@ -24,6 +25,7 @@ export interface StoryOptions {
   readonly downAfterMs: number;
 }
 
+/** What `DemoStory` needs to run the steps of the demo. */
 export interface StoryContext {
   readonly cluster: LocalCluster;
   readonly options: StoryOptions;
@@ -65,7 +67,7 @@ export class DemoStory {
   readonly #views = new HostInfoFetcher();
   readonly #feed: StatusFeed;
   #shardIds: readonly number[] = [];
-  /** Start times of the phases, to determine the phase of the largest gap. */
+  /** Start times of the demo's phases. They tell in which phase the longest gap between acknowledged writes ended. */
   readonly #marks: { readonly name: string; readonly atMs: number }[] = [];
 
   constructor({ cluster, options, view, limit }: StoryContext) {

@@ -100,6 +100,7 @@ export async function checkWrites(
   return sumChecks(checks);
 }
 
+/** Tells `checkWrites` where a shard's replicas run, and how long it may keep trying to read them. */
 export interface ReplicaLocator {
   readonly limit: Deadline;
   /** API addresses of the hosts that run the shard's replicas. */

@@ -14,6 +14,7 @@ import {
 } from "./demo-render.js";
 import type { DemoReport, Verdict } from "./demo-report.js";
 
+/** Prints the steps, the live status and the final report of `drumline demo`. */
 export interface DemoView {
   /** Ends the current phase as done and starts the next one. */
   phase(text: string): void;

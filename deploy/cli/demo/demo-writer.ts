@@ -3,8 +3,8 @@
  *
  * Values are appended to a few keys, so that every write stays visible and duplicates can be detected. A write with an
  * unknown outcome is counted and never retried. A write that was certainly refused is retried on another host with the
- * same value. If a write gets no answer, another one starts after HEDGE_MS, so that the largest gap between
- * acknowledgements measures the shard and not the client's timeout.
+ * same value. If a write gets no answer, another one starts after HEDGE_MS, without waiting for the timeout. So the
+ * largest gap between acknowledgements shows how long the shard was unavailable, and not the client's timeout.
  */
 import { isOpError } from "../../../shared/errors.js";
 
@@ -21,6 +21,7 @@ export interface WriterPort {
   pause(ms: number): Promise<void>;
 }
 
+/** One write of the demo, which appends `value` to the list under `key`. */
 export interface Write {
   readonly key: string;
   /** Unique within the shard, starting at 1. */
@@ -33,6 +34,7 @@ const HEDGE_MS = 200;
 const IN_FLIGHT_MAX = 8;
 const REFUSED_PAUSE_MS = 10;
 
+/** Returns the key to which the demo appends this value. */
 export function keyOf(value: number): string {
   return `k${value % KEYS}`;
 }

@@ -1,6 +1,6 @@
 /**
- * Loads a module of objects in a process of its own. So no module cache hides a change of the file or its imports, and
- * nothing that the module does affects `drumline dev`.
+ * Loads a module of objects in a process of its own. A new process has an empty module cache, so it sees every change
+ * of the file or its imports. Also, nothing that the module does can affect `drumline dev`.
  */
 import { fork } from "node:child_process";
 import { once } from "node:events";

@@ -25,7 +25,7 @@ const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
 /** How long to wait for the child processes of a killed `drumline dev` to exit and release their directories. */
 const ORPHANS_MS = 60_000;
 
-/** An open directory. It is locked until `lock` is released or the process ends. */
+/** The opened data directory of `drumline dev`. It is locked until `lock` is released or the process ends. */
 export interface DevData {
   readonly deploymentId: number;
   readonly lock: DirectoryLock;
@@ -88,8 +88,8 @@ async function untilUnused(dataDir: string): Promise<void> {
 }
 
 /**
- * Updates the master's address in shard 0, which changes whenever the ports do. Hosts need no update, because they are
- * stored by their ids.
+ * Updates the master's address in shard 0, which changes whenever the ports do. Hosts need no update, because
+ * memberships refer to them by host id, not by address.
  */
 export async function moveMaster(directory: string, port: number): Promise<void> {
   const dataDir = join(directory, "master-1");

@@ -1,8 +1,8 @@
 /**
  * Keeps the hosts of `drumline dev` running, and restarts them with a new version of the module.
  *
- * Invariant: a host is stopped only while all others run. So a module that breaks in the middle of a restart costs one
- * host, and the objects stay available.
+ * Invariant: a host is stopped only while all others run. So if the module stops loading in the middle of a rolling
+ * restart, only one host is down, and the objects stay available.
  */
 import { errorText } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";

@@ -4,7 +4,10 @@ import { claimPorts, freePortTriples } from "../local/ports.js";
 
 /** The first port without `--ports`. */
 export const DEFAULT_PORT = 7_800;
-/** Distance between the first ports of two processes, as for the instances of a host. */
+/**
+ * Distance between the first ports of two processes. Several hosts on one machine (the setting `instances`) are the
+ * same distance apart.
+ */
 const STEP = 10;
 /** Offset of a host's port for objects over HTTP. It follows those of Raft, gRPC and health. */
 const OBJECTS = 3;
@@ -20,7 +23,10 @@ const BLOCK = 4 * STEP;
 const BLOCKS = 20;
 const LAST_PORT = 65_535 - MARK;
 
-/** The first of the three ports of each process, and the hosts' ports for objects. */
+/**
+ * The ports of `drumline dev`. Each process uses three consecutive ports, of which `masters` and `hosts` list the
+ * first. `objects` lists the port on which each host serves objects over HTTP.
+ */
 export interface DevPorts {
   readonly masters: readonly number[];
   readonly hosts: readonly number[];

@@ -25,7 +25,10 @@ const KEYSPACE = "main";
 const DOWN_AFTER_MS = 5_000;
 /** Limit for a start that hangs; far longer than a slow machine needs. */
 const READY_LIMIT_MS = 120_000;
-/** A module that cannot be loaded is tried again after this time, because it may lack a file that is not watched. */
+/**
+ * A module that cannot be loaded is tried again after this time, even if no change was seen. It may import a missing
+ * file, and the creation of that file would go unnoticed, because only loaded files are watched.
+ */
 const RETRY_MS = 3_000;
 const PROGRAM = fileURLToPath(new URL("../dev-program.js", import.meta.url));
 
@@ -67,7 +70,7 @@ export async function runDev(output: Output, file: string, flags: DevFlags = {})
     return await withCluster(options, { phase: note, note, end: () => {} }, async (cluster, stop) => {
       try {
         await start(cluster, module.app, stop);
-        // The HTTP address is that of the last host, because the hints suggest killing the first one.
+        // Print the HTTP address of the last host, because the printed hints invite the user to kill the first host.
         tell(output, cluster, { file, keep, http: `http://127.0.0.1:${ports.objects.at(-1)}/${KEYSPACE}` });
         await follow({ output, cluster, stop }, path, module);
       } catch (error) {

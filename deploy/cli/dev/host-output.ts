@@ -37,8 +37,8 @@ function fieldsOf(text: string): Fields {
 }
 
 /**
- * Formats a log event, or returns no lines if it is not worth showing. Callers choose keys and may choose the text of
- * an error, so all of it is escaped.
+ * Formats a log event, or returns no lines if it is not worth showing. All text is escaped, because the callers of
+ * objects choose the keys, and may choose the text of an error.
  */
 function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[] {
   // Drop `text` if the stack trace begins with the same text. The two differ if the error has codes or causes.

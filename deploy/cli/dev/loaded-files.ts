@@ -1,7 +1,7 @@
 /**
  * Learns which source files this process loads, from the bundler and from V8. So it does not matter whether they are
- * reached by `import`, `require`, a `#name` or a computed path. Hooks of the module loader would miss `require` in Node
- * 20.
+ * reached by `import`, `require`, a `#name` or a computed path. Hooks of the module loader are not used, because they
+ * would miss `require` in Node 20.
  */
 import { subscribe } from "node:diagnostics_channel";
 import { existsSync, readFileSync, statSync } from "node:fs";
@@ -11,10 +11,13 @@ import { dirname, isAbsolute, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isOwnFile, nearestFile, SOURCE_CHANNEL } from "../process/project-files.js";
 
-/** A path, and the version that the file had when it was loaded. */
+/** The path of a source file, and its `fileFingerprint` at the time when it was loaded. */
 export type LoadedFile = readonly [path: string, version: string];
 
-/** Returns a function that returns the files which were loaded since its last call, without installed packages. */
+/**
+ * Starts to record the source files that this process loads, except those of installed packages. Each call of the
+ * returned function returns the files that were loaded since the previous call.
+ */
 export function trackLoadedFiles(): () => LoadedFile[] {
   const known = new Set<string>();
   const fresh: LoadedFile[] = [];
@@ -53,7 +56,10 @@ export function trackLoadedFiles(): () => LoadedFile[] {
   };
 }
 
-/** The files of the project that a tsconfig.json extends. The file may have comments, so it is not parsed. */
+/**
+ * Returns the project's own files that this tsconfig.json names in `extends`. It uses a regular expression instead of
+ * `JSON.parse`, because the file may have comments.
+ */
 function basesOf(path: string): string[] {
   const [, list = ""] =
     /"extends"\s*:\s*("[^"]*"|\[[^\]]*\])/.exec(existsSync(path) ? readFileSync(path, "utf8") : "") ?? [];

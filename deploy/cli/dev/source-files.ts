@@ -1,7 +1,7 @@
 /**
  * The source files of a module that `drumline dev` watches: those that check-module.ts has loaded, and those that the
- * hosts load later, for example inside of a command. They are polled, because editors may replace a file, which ends a
- * watch.
+ * hosts load later, for example inside of a command. They are polled, because editors may save a file by replacing it,
+ * which ends a file-system watch on it.
  */
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
@@ -11,6 +11,7 @@ import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
  * configuration file.
  */
 export const LOADED_FILES_LOG_NAME = "loaded-files.jsonl";
+/** Interval at which `drumline dev` checks its source files for changes. */
 export const POLL_MS = 250;
 
 /** Detects changes of a module's source files by polling them. */

@@ -17,13 +17,13 @@ import { callerOf, isRole, ROLES } from "../../../shared/tls/identity.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 
-/** The script is in the source folder, while this file runs in dist. */
+/** The path leads out of dist, where this file runs, because the script exists only in the source folder. */
 const SCRIPT = fileURLToPath(new URL("../../../../deploy/certificates.sh", import.meta.url));
 const DEFAULT_CLIENTS: readonly Order[] = [
   { kind: "client", name: ADMIN_CERTIFICATE, more: ["admin"], isDefault: true },
   { kind: "client", name: "client", more: ["data"], isDefault: true },
 ];
-/** The script adds these to the names of every machine. */
+/** certificates.sh adds these names to the certificate of every machine. */
 const LOCAL_NAMES = ["localhost", "127.0.0.1"];
 const NAME = /^[A-Za-z0-9_][\w-]*(\.[\w-]+)*$/;
 /** The limit of X.509 for the name in a subject. */
@@ -34,7 +34,7 @@ const NAME_CHARS_MAX = 64;
  */
 const FILE_OF_CA = /^(nats-)?ca\.(crt|key)/i;
 
-/** Options of the command. */
+/** The flags of `drumline certificates`. */
 export interface CertificatesFlags {
   readonly client?: readonly string[];
 }
@@ -54,8 +54,8 @@ interface Order {
 type Existing = Pick<Order, "kind" | "more">;
 
 /**
- * The error for a certificate that was not made. It overrides the standard message and hint of its code, which are
- * about replicas.
+ * The error for a certificate that was not made. It overrides the standard message and hint of
+ * DL_ERR_INVALID_OPERATION, because those are about replicas.
  */
 class NotMade extends OpError {
   constructor(what: string) {
@@ -132,8 +132,8 @@ function clientOf(word: string): Order {
 }
 
 /**
- * Returns the warning for a certificate that changes between client and machine. Without it, a forgotten `--client`
- * would silently give a caller the rights of a machine.
+ * Returns the warning for a renewal that turns a client's certificate into a machine's, or the reverse. Without it, a
+ * forgotten `--client` would silently give a client the rights of a machine.
  */
 function changeOfKind(directory: string, name: string, { kind, more }: Existing): string {
   const [change, flag] =

@@ -9,6 +9,7 @@ import { closeSync, existsSync, openSync, readFileSync, writeSync } from "node:f
 import { createInterface, type Interface } from "node:readline";
 import { ClusterFailure } from "./wait.js";
 
+/** How to start a `DrumlineProcess`. */
 export interface ProcessOptions {
   /** Name for messages and the log, for example "master-1". */
   readonly name: string;
@@ -34,7 +35,10 @@ export interface ProcessLine {
   readonly text: string;
 }
 
-/** Content of the line `{"event":"ready",…}`. Missing fields are empty. */
+/**
+ * Content of the line `{"event":"ready",…}`, which a child process prints when it has started. Missing fields are
+ * empty.
+ */
 export interface ReadyLine {
   readonly raftAddress: string;
   readonly apiAddress: string;
@@ -43,6 +47,7 @@ export interface ReadyLine {
   readonly hostId: string;
 }
 
+/** How a child process has ended: its exit code, or the signal that killed it. */
 export interface ExitState {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
@@ -54,6 +59,7 @@ export interface ExitState {
 const READY_LIMIT_MS = 120_000;
 const KILL_AFTER_MS = 8_000;
 
+/** A child process that runs a `drumline` command, such as a master or host, with its log in a file. */
 export class DrumlineProcess {
   readonly name: string;
   readonly logPath: string;

@@ -11,7 +11,7 @@ import { type ClusterOptions, LocalCluster } from "./local-cluster.js";
 
 /** Options of `withCluster`. */
 export interface ClusterLifecycleOptions extends Omit<ClusterOptions, "directory"> {
-  /** The command, for the name of the temporary directory. */
+  /** The name of the CLI command, such as "demo". It becomes part of the temporary directory's name. */
   readonly name: string;
   /** Directory for data and logs, which is kept. Default: a temporary one, which is removed unless the work failed. */
   readonly keep?: string | undefined;
@@ -52,8 +52,8 @@ export async function withCluster(
     void cluster.stop();
   };
   for (const signal of SIGNALS) process.on(signal, onSignal);
-  // If a parent has an IPC channel, its disconnect counts like a closed terminal. `connected` is undefined without a
-  // channel.
+  // If this process has an IPC channel to its parent, a disconnect is treated like a closed terminal.
+  // `process.connected` is undefined if there is no channel.
   const onDisconnect = (): void => {
     if (!stop.signal.aborted) onSignal("SIGHUP");
   };

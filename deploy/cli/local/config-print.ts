@@ -48,7 +48,8 @@ async function loadedFor(kind: Exclude<ProcessKind, "serve">, flags: Flags, conf
   for (;;) {
     try {
       const loaded = loadSettings(kind, filled, configPath);
-      // Masters check their schedules at the start. Only this check needs the masters' code, so it is loaded here.
+      // Check the cron schedules, as a master does when it starts. Only this check needs the masters' code, so that
+      // code is imported here.
       if (kind === "master") (await import("../../../master/loop/index.js")).checkSchedules(loaded.values);
       return { loaded, missing };
     } catch (error) {

@@ -70,7 +70,10 @@ function masterAddresses(text: string): string[] {
   return masters;
 }
 
-/** Validates the file as both kinds of processes do, before it is written. Throws DL_ERR_INVALID_CONFIG. */
+/**
+ * Before the file is written, validates it as a master and a host would when they read it. Throws
+ * DL_ERR_INVALID_CONFIG.
+ */
 function checkAsRead(file: ConfigFile): void {
   for (const kind of ["master", "nodehost"] as const)
     loadConfig(kind, { flags: { data: "-", ports: "0" }, env: {}, file });

@@ -19,6 +19,7 @@ const CALL_MS = 2_000;
 /** Timeout for creating shards. It is long, because they are created one after another. */
 export const CREATE_SHARDS_TIMEOUT_MS = 20_000;
 
+/** The options of a `LocalCluster`. */
 export interface ClusterOptions {
   readonly directory: string;
   readonly downAfterMs: number;
@@ -42,7 +43,7 @@ export interface ClusterOptions {
   readonly nats?: string;
 }
 
-/** A master or NodeHost. Its `process` changes when it is restarted. */
+/** A master or NodeHost of a `LocalCluster` (not a member of a shard). Its `process` changes when it is restarted. */
 export interface Member {
   /** For example "master-1" or "host-3". */
   readonly name: string;
@@ -64,6 +65,7 @@ const UNKNOWN = { raftAddress: "", apiAddress: "", httpAddress: "", hostId: "" }
 const COMMAND_LIMIT_MS = 120_000;
 const LAUNCHER = fileURLToPath(new URL("../../../../deploy/drumline.cjs", import.meta.url));
 
+/** Starts and stops the processes of a deployment on this machine, for `drumline demo`, `drumline dev` and tests. */
 export class LocalCluster {
   readonly masters: Member[] = [];
   readonly hosts: Member[] = [];

@@ -8,7 +8,10 @@ import { ClusterFailure } from "./wait.js";
 
 const FIRST_PORT = 11_000;
 const LAST_PORT = 32_000;
-/** Three ports for a process, and one above them that marks the reservation. */
+/**
+ * Number of ports in one reservation: three for a process, and a fourth that stays bound to show that the three are
+ * reserved.
+ */
 const BLOCK = 4;
 const TRIES = 500;
 
@@ -59,7 +62,7 @@ function close(server: Server | undefined): Promise<unknown> {
 function firstOutgoingPort(): number {
   try {
     const first = Number(readFileSync("/proc/sys/net/ipv4/ip_local_port_range", "utf8").split(/\s/)[0]);
-    // If the system assigns ports from nearly the whole range, no separate range is left.
+    // If the ephemeral range begins too low, hardly any ports are left below it, so the range is ignored.
     return first >= FIRST_PORT + 1_000 ? first : LAST_PORT;
   } catch {
     return LAST_PORT;

@@ -8,6 +8,7 @@ export class ClusterFailure extends Error {
   override readonly name = "ClusterFailure";
 }
 
+/** The options of `Deadline.until`. */
 export interface WaitOptions {
   /** Limit of this wait, in addition to the total limit. */
   readonly limitMs?: number;

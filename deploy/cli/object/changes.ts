@@ -22,12 +22,13 @@ const IDLE_MS = 2_000;
 /** Interval of the progress lines of an archiver that has caught up. */
 const REPORT_MS = 60_000;
 /**
- * How long to retry while the change log is off. A new deployment answers shortly before `serve --change-log` has
- * turned the log on.
+ * How long to retry while the change log is off. A new deployment that is started with `serve --change-log` already
+ * answers calls shortly before its log is turned on.
  */
 const LOG_WAIT_MS = 30_000;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
+/** The flags of `drumline object changes`. */
 export interface ChangesFlags {
   readonly to?: string;
   readonly keep?: string;
@@ -41,7 +42,10 @@ interface Sink {
   cursor(): string | undefined;
   /** Receives a batch. Returning false makes the feed start again at `cursor`. */
   add(batch: RecordBatch): boolean | Promise<boolean>;
-  /** Called if the cursor has expired, so that changes are missing. Without this method, that ends the command. */
+  /**
+   * Called if the cursor has expired, so that changes are missing. If the sink lacks this method, an expired cursor
+   * ends the command.
+   */
   onGap?(reason: string): void;
 }
 
@@ -51,6 +55,9 @@ interface Run {
   readonly stop: AbortController;
 }
 
+/**
+ * Runs `drumline object changes`, which writes a keyspace's change feed to an archive or to stdout until it is stopped.
+ */
 export async function followChanges(call: Call, keyspace: string, flags: ChangesFlags): Promise<void> {
   const { to, keep, after, httpAddress } = flags;
   const run = { call, keyspace, stop: new AbortController() };
@@ -118,7 +125,7 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
         return writer.add(batch);
       },
     }).catch((error) => {
-      // After an error of the feed the file is intact, and must be finished, so that a copy of the archive includes it.
+      // An error of the feed leaves the open file intact. Finish that file first, so that a copy of the archive has it.
       if (!isOpError(error)) throw error;
       failure = error;
     });
@@ -161,7 +168,8 @@ async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Pr
       const isLogOff = error.code === "DL_ERR_NO_CHANGE_LOG";
       logOffSinceMs = isLogOff ? (logOffSinceMs ?? performance.now()) : undefined;
       const awaitsLog = logOffSinceMs !== undefined && performance.now() - logOffSinceMs < LOG_WAIT_MS;
-      // If the change log is off, compare the code instead of the message, which names whichever shard answers first.
+      // A warning is printed only when `reason` changes. If the change log is off, use the error's code, because its
+      // message varies: it names whichever shard answers first.
       const reason = isLogOff ? error.code : error.message;
       if (error.code === "DL_ERR_CURSOR_EXPIRED" && sink.onGap !== undefined) sink.onGap(error.message);
       else if (!hasAnswered || !(awaitsLog || mayPass(error))) throw error;

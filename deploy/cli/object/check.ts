@@ -16,6 +16,7 @@ import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
 import { loadApps } from "../process/apps.js";
 
+/** The flags of `drumline object check`. */
 export interface CheckFlags {
   readonly from: string;
   readonly keyspace?: string;
@@ -23,8 +24,8 @@ export interface CheckFlags {
 }
 
 /**
- * Runs the check, and resolves to the exit code. The module runs in this process, and must not be able to make it exit
- * with code 0.
+ * Runs the check, and resolves to the exit code. The checked module runs in this process. If it calls
+ * `process.exit(0)`, the check would seem to have passed, so an early exit gets the exit code 1.
  */
 export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {
@@ -72,7 +73,10 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
   return failures === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** Loads the module as a host does. Only the state machine of an app knows its definitions. */
+/**
+ * Loads the module as a host does, and returns its object definitions. It creates a state machine to get them, because
+ * the app itself does not expose them.
+ */
 async function loadDefinitions(module: string) {
   const [app] = await loadApps([module]);
   if (app === undefined || !isObjectApp(app)) throw new OpError("DL_ERR_APP_INVALID", `${module} exports no objects`);
@@ -83,8 +87,9 @@ async function loadDefinitions(module: string) {
 }
 
 /**
- * Returns the keyspaces to check: those that run the module's app. Restored copies are left out. If the backup has only
- * one other keyspace, that is chosen whatever its app, because the file of a new release often has a different name.
+ * Returns the keyspaces to check: those that run the module's app. Keyspaces that `restore --as` has created are left
+ * out. If only one keyspace remains, it is chosen whatever its app. The reason is that an app is usually named after
+ * the module's file, and the file of a new release often has a different name.
  */
 function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);

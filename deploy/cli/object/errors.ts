@@ -12,21 +12,25 @@ import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { checkType, type ObjectSelector } from "./repair.js";
 
+/** The flags of `drumline object errors`. */
 export interface ErrorFlags {
   readonly command?: string;
   readonly follow?: boolean;
-  /** Ends `follow`. The command line passes none, so the command runs until the process is interrupted. */
+  /** Ends the polling of --follow. The CLI passes no signal, so the command runs until the process is interrupted. */
   readonly signal?: AbortSignal;
 }
 
 /** Longer arguments are truncated in the text output. */
 const ARGUMENTS_CHARS_MAX = 1_000;
-/** Maximum number of printed failures that `follow` remembers while a shard or host is silent. */
+/**
+ * While a shard or host is silent, `follow` remembers the failures that it has printed, so that it does not print them
+ * again later. It remembers at most this many.
+ */
 const SEEN_MAX = 200_000;
 
 /**
  * Prints the failures of objects. The exit code is 1 if a shard or host did not answer, so that an empty list is not
- * mistaken for a list without failures.
+ * mistaken for proof that nothing has failed.
  */
 export function showErrors(call: Call, { keyspace, type, key }: ObjectSelector, flags: ErrorFlags): Promise<number> {
   const { output } = call;
@@ -105,8 +109,8 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
-  // A shard returns its newest failures, so a failure can have been missed only if all those that its shard has
-  // returned are new.
+  // A shard returns only its newest failures. If one of them was already printed, the list reaches back to the previous
+  // poll. So a failure can have been missed only if all that its shard has returned are new.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;
@@ -145,6 +149,7 @@ export function callText({ name, args }: Pick<ObjectFailure, "name" | "args">): 
   return `${name} ${json.length > ARGUMENTS_CHARS_MAX ? `${json.slice(0, ARGUMENTS_CHARS_MAX)}… (--json has all)` : json}`;
 }
 
+/** Formats milliseconds since 1970 as an ISO 8601 time in UTC. */
 export function timeText(timeMs: number): string {
   return new Date(timeMs).toISOString();
 }

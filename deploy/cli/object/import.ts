@@ -109,8 +109,8 @@ export class ImportFile {
  */
 class SeenObjects {
   /**
-   * Each object's index into `#numbers` and `#checksums`, by hash slot and then by name. A single Map could not hold
-   * more than 16 million objects.
+   * Each object's index into `#numbers` and `#checksums`, by the hash slot of its key and then by its type and key.
+   * There are two levels because a single Map could not hold more than 16 million objects.
    */
   readonly #places = new Map<number, Map<string, number>>();
   readonly #numbers: number[] = [];
@@ -122,7 +122,8 @@ class SeenObjects {
     const places = this.#places.get(slot) ?? new Map<string, number>();
     this.#places.set(slot, places);
     const name = `${record.type} ${record.key}`;
-    // Replace undefined by null. JSON has no undefined, so it would put every record on the slow path of `valueToJson`.
+    // Replace undefined by null, for speed. JSON has no undefined, so `valueToJson` takes a slow path for a record that
+    // contains it, which would be every record.
     const checksum = crc32(valueToJson({ ...record, version: record.version ?? null, wakeAt: record.wakeAt ?? null }));
     const place = places.get(name);
     if (place !== undefined) return this.#checksums[place] === checksum ? undefined : this.#numbers[place];

@@ -24,8 +24,8 @@ export async function getObject(call: Call, { keyspace, type, key }: NamedObject
     found.exists || found.waitingCount + found.failingCount + (found.givenUpCount ?? 0) > 0;
   const object = await withKeyspace(call, keyspace, async (client) => {
     const found = await client.inspect(type, key);
-    // Check the type only now, because that needs all shards, and an object must be readable while another shard is
-    // down.
+    // Check for a mistyped type name only if nothing was found. That check needs all shards, and an object must be
+    // readable while another shard is down.
     if (!isThere(found)) await checkType(client, type);
     return found;
   });

@@ -11,8 +11,8 @@ import { decoderFor, encodingProblem } from "../../../shared/input/input-text.js
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
- * Maximum length of a line. One byte of a value takes up to 22 characters of JSON, and a state with one page of rows
- * and one page of timers is under 2 MiB.
+ * Maximum length of a line. A line holds at most an object's state, one page of its rows and one page of its timers,
+ * which together are under 2 MiB. Each of those bytes takes up to 22 characters of JSON.
  */
 const LINE_CHARS_MAX = 2 * 22 * LIMITS.objectStateBytesMax;
 const FIELDS: ReadonlySet<string> = new Set(Object.values(RECORD_FIELDS).flat());
@@ -68,8 +68,8 @@ async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<s
 }
 
 /**
- * Splits a chunk after each line feed, so that the lines before an invalid byte are counted before the decoder fails.
- * Complete lines of valid UTF-8 cannot fail, and stay in one piece.
+ * Splits a chunk after each line feed. If the decoder then fails at an invalid byte, the earlier lines have been
+ * counted, so the error names the right line. Complete lines of valid UTF-8 cannot fail, and stay in one piece.
  */
 function* piecesOf(chunk: Buffer, encoding: string): Generator<Buffer> {
   const [first, last] = [chunk.indexOf("\n") + 1, chunk.lastIndexOf("\n") + 1];
@@ -88,8 +88,8 @@ function recordOf(line: string, place: string): ObjectRecord {
   if (/^\s*(\[|\{\s*$)/.test(line)) {
     throw invalid(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
   }
-  // Replace leading whitespace by spaces, which keeps the column numbers in error messages right. It may be a
-  // byte-order mark, which concatenated files have in the middle.
+  // Replace leading whitespace by spaces, which keeps the column numbers in error messages right. The whitespace may be
+  // a byte-order mark, which JSON does not allow. Concatenating files puts such marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
   const fields = Object(valueFromJson(json, place));
   const { type, key, version, wakeAt, expireAt, timers, collection, rows } = fields;

@@ -1,4 +1,7 @@
-/** `object list`, `retry`, `drop` and `remove`. They run no code of the application, which may be broken. */
+/**
+ * `object list`, `retry`, `drop` and `remove`. They run none of the application's code, because that code may be
+ * broken.
+ */
 
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
@@ -16,6 +19,7 @@ export interface ObjectSelector {
   readonly key: string | undefined;
 }
 
+/** The flags of `drumline object retry`, `drop` and `remove`. */
 export interface RepairFlags {
   readonly command?: string;
   readonly waiting?: boolean;
@@ -25,6 +29,7 @@ export interface RepairFlags {
   readonly yes?: boolean;
 }
 
+/** The flags of `drumline object list`. */
 export interface ListFlags {
   readonly prefix?: string;
   readonly refused?: boolean;

@@ -22,6 +22,7 @@ import { ArchiveReader, basesIn } from "./archive/reader.js";
 import { LineSorter } from "./archive/sorter.js";
 import { ImportFile } from "./import.js";
 
+/** The flags of `drumline object export` and `drumline object import`. */
 export interface TransferFlags {
   readonly from?: string;
   readonly at?: string;
@@ -86,8 +87,8 @@ export async function exportObjects(
         );
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escapeControlChars(note));
-      // Include revisions by default only if the keyspace has a change log, because older versions reject the field,
-      // and scripts compare exports.
+      // By default, export each object's revision only if the keyspace has a change log. Older versions of Drumline
+      // reject that field, and it would disturb scripts that compare exports.
       const revisions = flags.revisions ?? shards.some(({ changeLog }) => changeLog !== undefined);
       await write(client.export(type, { revisions }));
     });
@@ -117,7 +118,8 @@ async function exportArchive(
     if (output.json && file !== undefined) output.object({ absent: { type, key } });
     else note(`${type} ${JSON.stringify(key)} did not exist at the mark`);
   };
-  // Sort beside the output file if there is one, because the temporary directory is often in memory.
+  // Put the sorter's temporary files beside the output file if there is one, because the system's temporary directory
+  // is often in memory.
   const sorter = new LineSorter(file === undefined ? tmpdir() : dirname(file));
   try {
     const { fold, mark } = prepareArchiveExport(
@@ -136,7 +138,8 @@ async function exportArchive(
 }
 
 /**
- * Returns a warning for each type of objects that no host defines, because an import with the same module refuses them.
+ * Returns a warning for each type that has stored objects, but that no host's module defines. An import into hosts with
+ * the same module would refuse these objects.
  */
 function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefined): string[] {
   const known = shards.flatMap(({ versions }) => Object.values(versions).flatMap(Object.keys));
@@ -168,8 +171,9 @@ async function writeLines(file: string | undefined, lines: AsyncIterable<string>
 }
 
 /**
- * Imports a file of objects. The exit code is 1 if an object with `ifRevision` was not replaced, so that a script can
- * repeat its correction.
+ * Imports a file of objects. A line with `ifRevision` replaces its object only if the object still has that revision.
+ * The exit code is 1 if such an object was not replaced, so that a script can export it again and repeat its
+ * correction.
  */
 export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<number> {
   const { replace = false, dryRun = false } = flags;

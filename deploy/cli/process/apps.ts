@@ -54,8 +54,8 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${why}`, { cause: error });
   }
   const exported = exportsOf(namespace);
-  // Decide where to look for the app's name. A module with objects among its named exports may use the member `app` of
-  // its default export for something else.
+  // Decide where to look for the app's name. If the named exports include `app` or an object definition, only they
+  // count, because the default export may then use its member `app` for something else.
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);
@@ -65,8 +65,8 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
 
 /**
  * Returns the named exports together with the members of the default export. That covers `export default { Account }`,
- * and any `module.exports` whose names Node cannot detect. If both have an object type of the same name, the named
- * export wins.
+ * and any `module.exports` whose names Node cannot detect. If a named export and a member of the default export define
+ * object types of the same name, the named export wins.
  */
 function exportsOf(namespace: object): object {
   const inner = "default" in namespace ? namespace.default : undefined;

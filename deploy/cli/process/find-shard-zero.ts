@@ -1,4 +1,7 @@
-/** Asks the running masters for the state of shard 0, so that a starting master can identify itself (identify.ts). */
+/**
+ * Asks the running masters for the state of shard 0, so that a starting master can find out which member of shard 0 it
+ * is (identify.ts).
+ */
 import type { drumline } from "#gen/drumline.js";
 import type { KnownMasters } from "../../../master/members/index.js";
 import { Access, GrpcClient } from "../../../shared/access/index.js";
@@ -6,10 +9,13 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
 
-/** Maximum delay of the start by a master that does not answer. */
+/** Timeout of the status call. A master that does not answer delays this process's start by at most this time. */
 const ASK_MS = 2_000;
 
-/** What a waiting master says about itself: its Raft address, and whether it is a spare or has an empty directory. */
+/**
+ * What a waiting master says about itself: its Raft address, and whether it is a spare (a standby that replaces a lost
+ * master) or has an empty directory.
+ */
 type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
 
 /**

@@ -11,7 +11,10 @@ const INLINE = '((named, value) => Object.defineProperty(named, "name", { value,
 /** Matches a call of the helper. esbuild writes it as a statement, or after its annotation for a pure expression. */
 const CALL = /(?<=^ *|\/\* @__PURE__ \*\/ )__name(?=\()/g;
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-/** A digit of a source map has five bits of the number, and this bit set if more digits follow. */
+/**
+ * The continuation bit of a base64 digit in a source map. Each digit holds five bits of a number, and has this sixth
+ * bit set if more digits follow.
+ */
 const MORE = 32;
 
 /** Generated code, and the `mappings` field of its source map. */
@@ -20,6 +23,7 @@ export interface MappedCode {
   readonly mappings: string;
 }
 
+/** Replaces each call of esbuild's helper `__name` in a bundle by inline code, and updates the source map to match. */
 export function inlineNames({ code, mappings }: MappedCode): MappedCode {
   const mapped = mappings.split(";");
   const lines = code.split("\n").map((line, at) => {
@@ -33,7 +37,8 @@ export function inlineNames({ code, mappings }: MappedCode): MappedCode {
 
 /**
  * Updates the source map of one line: shifts the segments that follow each of `columns` by the length that inlining
- * adds. A segment begins with twice its distance from the previous segment.
+ * adds. The first number of a segment is its distance in columns from the previous segment, doubled, because the lowest
+ * bit is the sign.
  */
 function shifted(segments: string, columns: readonly number[]): string {
   let column = 0;

@@ -16,8 +16,8 @@ const fields = { instance: parent.instance };
 const lifecycle = new ProcessLifecycle(json);
 
 /**
- * Returns why this process is not ready, or "". The first instance also reports the other instances that are not ready,
- * because health checks of a machine usually ask one port.
+ * Returns why this process is not ready, or "". The machine runs several host processes, called instances. The first
+ * instance also reports the others that are not ready, because health checks of a machine usually ask only one port.
  */
 function notReady(): string {
   const others = parent.notReady.filter((instance) => instance !== parent.instance);
@@ -38,7 +38,7 @@ async function open(): Promise<void> {
     });
     parent.sendReady(readyLine(json, host, fields));
   } catch (error) {
-    // The failure must be sent before `lifecycle` closes the channel.
+    // Send the failure to the parent process now, before `lifecycle` closes the IPC channel.
     await parent.sendFailure(error);
     throw error;
   }

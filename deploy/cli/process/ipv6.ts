@@ -13,6 +13,7 @@ function hasIpv6(): Promise<boolean> {
   });
 }
 
+/** Returns the settings with the listen address `::` replaced by `0.0.0.0`, if this machine has no IPv6. */
 export async function withIpv4Fallback<Values extends Pick<NodeHostConfig, "listenHost" | "httpAddress">>(
   values: Values,
 ): Promise<Values> {

@@ -3,8 +3,9 @@
  * setting `masters`, the masters are asked for the missing values. Without that setting, or if the masters do not
  * answer, the deployment id is requested over NATS.
  *
- * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately, with the
- * NATS servers that the masters named last or with the default server, and asks again whenever it reaches none of them.
+ * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately. It uses
+ * the NATS servers that the masters named last, or the default server. Whenever it reaches none of these servers, it
+ * asks the masters again.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,6 +26,7 @@ const PAUSE_MS = 250;
 /** In the data directory: the NATS servers that the masters named last, one in each line. */
 const SERVERS_FILE = "nats-servers";
 
+/** The options of `joinMasters`. */
 export interface JoinOptions {
   readonly values: NodeHostConfig;
   /** False if `values.nats` is only the default. */
@@ -34,8 +36,9 @@ export interface JoinOptions {
   readonly note: (text: string) => void;
 }
 
+/** The result of `joinMasters`: a host's connection to NATS, and the id of its deployment. */
 export interface JoinedDeployment {
-  /** The caller closes it. */
+  /** The connection to NATS. The caller must close it. */
   readonly bus: Bus;
   readonly deploymentId: number;
   /** To be called when the host has opened its data directory. */
@@ -44,7 +47,10 @@ export interface JoinedDeployment {
 
 interface Answer {
   readonly deploymentId: number;
-  /** Empty if the masters name none, or have answered only on the bus. */
+  /**
+   * The NATS servers that the masters name. Empty if they name none, or have answered only over NATS, and not through
+   * their API.
+   */
   readonly servers: readonly string[];
 }
 
@@ -64,7 +70,8 @@ export async function joinMasters(options: JoinOptions): Promise<JoinedDeploymen
   }
   const path = join(values.data, SERVERS_FILE);
   const first = stored === undefined ? (answer?.servers ?? (await masters.serversOf(deploymentId))) : readServers(path);
-  // A host that has begun with the default server keeps it, because it may be the only one that this machine reaches.
+  // A host that starts with the default NATS server keeps that server in its list, even after the masters name others.
+  // It may be the only server that this machine reaches.
   const defaults = first.length === 0 ? values.nats : [];
   let named = first;
   let isOpen = false;
@@ -86,8 +93,8 @@ export async function joinMasters(options: JoinOptions): Promise<JoinedDeploymen
 }
 
 /**
- * Waits until a master tells the deployment id. It asks the masters' API first, and then the bus, which may reach
- * masters whose API this machine cannot reach.
+ * Waits until a master tells the deployment id. It asks the masters' API first, and then NATS (the bus), which may
+ * reach masters whose API this machine cannot reach.
  */
 async function untilNamed({ values, env, signal, note }: JoinOptions, masters: Masters): Promise<Answer> {
   const mutualTls = securityOf(values)?.mutualTls;

@@ -18,8 +18,8 @@ import { listenOption, processEnv } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
 
 /**
- * Fraction of the shutdown timeout that is used for leadership transfers. Replicas that still lead after that step
- * down.
+ * Fraction of the shutdown timeout that is used for leadership transfers. Any replica that is still a leader after that
+ * time steps down.
  */
 const HANDOVER_SHARE = 1 / 3;
 /** Ticks to wait after leaders stepped down, so that others can take over. */
@@ -46,7 +46,7 @@ export interface OpenNodeHostOptions {
   readonly lifecycle: ProcessLifecycle;
   /** Added to every line of the log. */
   readonly logFields?: object;
-  /** Why the process is not ready although its host is; empty = it is ready. */
+  /** Returns a reason why the process is not ready even if its `NodeHost` is, or "" if there is none. */
   readonly notReady?: () => string;
   /** Called once, when all replicas of the host have started and caught up. */
   readonly onCaughtUp?: () => void;

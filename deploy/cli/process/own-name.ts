@@ -13,7 +13,10 @@ import type { Logger } from "../../../shared/env/env.js";
 import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { withIpv4Fallback } from "./ipv6.js";
 
-/** Resolves to the address that a name has on this machine; undefined if it has none at the moment. */
+/**
+ * A function that looks up the IP address that a host name has on this machine. Its result is undefined if the name has
+ * none at the moment.
+ */
 export type Resolve = (name: string) => Promise<string | undefined>;
 
 export const resolveName: Resolve = (name) =>
@@ -44,8 +47,9 @@ export function loopbackWarning(host: string, address: string): string {
 }
 
 /**
- * Returns the settings, with `listenHost` changed if that is needed and safe for other machines to reach this process.
- * Logs if its name resolves to a loopback address.
+ * Returns the settings, possibly with `listenHost` changed to all interfaces. That is needed if this machine's name
+ * resolves to a loopback address, which other machines cannot reach. It is done only if it is safe, that is, if the
+ * ports require a certificate. Such a name is logged in any case.
  */
 export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
   values: Values,

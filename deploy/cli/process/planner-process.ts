@@ -1,6 +1,7 @@
 /**
- * Runs the operator's planner module in a child process. A thread would not protect the master: it cannot be terminated
- * during a blocking system call, and its crash or lack of memory can kill the whole process.
+ * Runs the planner module, the operator's own code that chooses the hosts for shards, in a child process. A thread
+ * would not protect the master: it cannot be terminated during a blocking system call, and its crash or lack of memory
+ * can kill the whole process.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { resolve } from "node:path";
@@ -8,9 +9,13 @@ import type { PlannerRunner } from "../../../master/api/index.js";
 import type { PlannerInput } from "../../../shared/client/masters/index.js";
 
 const HEAP_MIB = 1_024;
-/** Limits the time for which one message blocks the master's event loop. */
+/**
+ * Number of shards in one IPC message to the child. It limits the time for which sending a message blocks the master's
+ * event loop.
+ */
 const SHARDS_PER_MESSAGE = 256;
 
+/** Runs the planner module, the operator's own code that chooses the hosts for shards, in a child process. */
 export class PlannerProcess implements PlannerRunner {
   readonly #path: string;
   #child: ChildProcess | undefined;
@@ -61,8 +66,8 @@ export class PlannerProcess implements PlannerRunner {
 }
 
 /**
- * Sends the shards in batches, then the hosts, which mark the end of the input. A failed write is ignored, because the
- * exit of the process gives a better error.
+ * Sends the shards in batches, and then the hosts. The message with the hosts marks the end of the input. A failed
+ * write is ignored, because the handler for the child's exit reports a better error.
  */
 async function send(child: ChildProcess, { hosts, shards }: PlannerInput): Promise<void> {
   const post = (part: Partial<PlannerInput>) => new Promise((done) => child.send(part, () => setImmediate(done)));

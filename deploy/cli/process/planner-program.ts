@@ -6,7 +6,10 @@ import type { ManagedShard, PlannerInput } from "../../../shared/client/masters/
 import { errorText } from "../../../shared/errors.js";
 
 const WATCH_MS = 500;
-/** Limits the size of the answer that the master has to parse. The largest valid placement is shorter. */
+/**
+ * Allowed length of the module's JSON answer per shard, which limits how much the master has to parse. The largest
+ * valid placement of one shard is shorter than this.
+ */
 const CHARACTERS_PER_SHARD = 8_192;
 
 async function answerOf(path: string, input: PlannerInput): Promise<unknown> {

@@ -11,10 +11,17 @@ import { EXIT, failureText, fatalText } from "../common/failure.js";
 
 const STDERR = 2;
 const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
-/** Interval of a dummy timer that keeps the process alive, which the timers of `Env` do not. */
+/**
+ * Interval of a dummy timer that keeps the process alive. It is needed because the timers of `Env` do not keep Node
+ * running.
+ */
 const KEEP_ALIVE_MS = 2 ** 30;
 const EXIT_AFTER_FAILURE_MS = 1_000;
 
+/**
+ * Runs a long-running process from its start to its exit: handles signals and fatal errors, and runs the registered
+ * shutdown steps.
+ */
 export class ProcessLifecycle {
   readonly #stop = new AbortController();
   readonly #steps: (() => unknown)[] = [];
@@ -44,8 +51,9 @@ export class ProcessLifecycle {
   }
 
   /**
-   * Call it before `open` rejects, if an application's code has started in this process. That code gets the signal to
-   * stop, and the process exits even if the code keeps a server or a timer open.
+   * Aborts a start that has failed. If an application's code has already started in this process, call this before the
+   * `open` callback of `run` rejects. That code then gets the signal to stop, and the process exits even if the code
+   * keeps a server or a timer open.
    */
   abortStart(): void {
     this.#isStartAborted = true;
@@ -97,8 +105,9 @@ export class ProcessLifecycle {
   }
 
   #listen(): Promise<void> {
-    // Count signals separately from the stop. A signal to the whole process group may arrive after the parent has
-    // closed the IPC channel, and must still count as the first signal.
+    // Only a second signal exits immediately, so signals are tracked separately from `#stop`. A signal to the whole
+    // process group may arrive after the parent has closed the IPC channel, which has already aborted `#stop`. It must
+    // still count as the first signal.
     let hadSignal = false;
     const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
       if (hadSignal) process.exit(128 + SIGNAL_NUMBERS[signal]);

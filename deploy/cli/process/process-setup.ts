@@ -8,7 +8,10 @@ import { ProcessMetrics } from "../../server/process-metrics.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
 
-/** Environment and metrics of a long-running process. `logFields` are added to every line of its log. */
+/**
+ * Creates the `Env` (clock, timers, logger and so on) and the metrics registry of a long-running process. `logFields`
+ * are added to every line of its log.
+ */
 export function processEnv(output: Output, settings: MasterConfig | NodeHostConfig, logFields = {}): ProcessEnv {
   const registry = new ProcessMetrics();
   const logger = loggerOf(output, settings.logLevel).child(logFields);
@@ -21,6 +24,7 @@ export function processEnv(output: Output, settings: MasterConfig | NodeHostConf
   return { env: createRealEnv({ logger, metrics: registry }), registry };
 }
 
+/** The `Env` (clock, timers, logger and so on) of a master or host process, and the registry of its metrics. */
 export interface ProcessEnv {
   readonly env: Env;
   readonly registry: ProcessMetrics;
@@ -48,7 +52,10 @@ export function connectBus(
   return connectNats(settings, { servers: settings.nats, findServers, env, name });
 }
 
-/** Listen address, if it differs from the address that others use. */
+/**
+ * Returns the option `listenAddress`: the setting `listenHost` with the port of `address`. Without that setting the
+ * result is empty, and the process binds the address that others use.
+ */
 export function listenOption(settings: MasterConfig | NodeHostConfig, address: string): { listenAddress?: string } {
   const { listenHost } = settings;
   if (listenHost === undefined) return {};

@@ -17,11 +17,12 @@ import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
-/** The program of one instance. Its input is an InstanceInput. */
+/** The script that runs one of several host processes (instances) on this machine. Its input is an InstanceInput. */
 export const INSTANCE_PROGRAM = new URL("./instance-program.js", import.meta.url);
 /** Grace period after `shutdownTimeout`. A host that has not exited by then is killed. */
 export const EXIT_GRACE_MS = 5_000;
 
+/** The message with which the supervising process starts each host process (instance) on this machine. */
 export interface InstanceInput {
   readonly json: boolean;
   /** Settings of the first instance. */
@@ -30,6 +31,7 @@ export interface InstanceInput {
   readonly hasNats: boolean;
 }
 
+/** Starts and supervises `count` host processes on this machine, until this process is told to stop. */
 export async function runInstances(
   output: Output,
   { values, hasNats }: Omit<InstanceInput, "json">,
@@ -57,8 +59,8 @@ export async function runInstances(
 }
 
 /**
- * Settings of one instance: its own directories and ports. The label `machine` is the host name, unless the settings
- * have another one.
+ * Returns the settings of one of several host processes (instances) on this machine, with its own directories and
+ * ports. The label `machine` gets the value of the setting `host`, unless the settings already have that label.
  */
 export function settingsOfInstance(values: NodeHostConfig, instance: number): NodeHostConfig {
   const { data, walDir, ports, host, labels, httpAddress, objectsPort } = values;

@@ -1,7 +1,7 @@
 /**
- * `drumline master`: runs a master. Its directory and the running masters determine which one it is (identify.ts). The
- * admin API uses the port above the Raft port, and health checks and metrics the next one. It also works without NATS,
- * and logs that once.
+ * `drumline master`: runs a master. Its directory and the running masters determine which member of shard 0 it is
+ * (identify.ts). The admin API uses the port above the Raft port, and health checks and metrics the next one. The
+ * master also runs without NATS, and logs that once.
  */
 
 import { existsSync } from "node:fs";
@@ -94,6 +94,7 @@ async function untilNeeded(
   }
 }
 
+/** The arguments of `openMaster`. */
 export interface MasterContext {
   readonly output: Output;
   readonly values: MasterConfig;
@@ -102,14 +103,14 @@ export interface MasterContext {
   readonly members: readonly MasterMember[];
   readonly raftAddress: string;
   /**
-   * Asks the running masters for the state of shard 0. `present` has the replicas with data in the directory. An empty
-   * directory stays empty until the promise resolves.
+   * Asks the running masters for the state of shard 0. `present` has the ids of the replicas of shard 0 that have data
+   * in this master's directory. An empty directory stays empty until the promise resolves.
    */
   readonly known: (present: readonly number[]) => Promise<KnownMasters | undefined>;
   readonly assumeNew: boolean;
   /**
-   * Set for masters that start alone or are added later. `initial` has the members of a new shard 0, and `whyStarting`
-   * says why this master is still waiting.
+   * Set by `drumline serve` on several machines, where the first master starts alone and the others are added later.
+   * `initial` has the members of a new shard 0, and `whyStarting` says why this master is still waiting.
    */
   readonly joining?: { readonly initial: readonly MasterMember[]; readonly whyStarting: () => string };
   readonly move?: MasterOptions["move"];
@@ -213,8 +214,8 @@ function tellReady(output: Output, master: Master, bound: Record<`${"raft" | "ap
 }
 
 /**
- * Starts polling the operator's planner module. A missing module is only a warning, because the deployment needs this
- * master for its quorum and for repairs.
+ * Starts polling the planner module, the operator's own code that chooses the hosts for shards. A missing module is
+ * only a warning, because the deployment needs this master for its quorum and for repairs.
  */
 function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string | undefined): void {
   if (path !== undefined && !existsSync(path)) {
@@ -262,7 +263,7 @@ export function masterMembers(values: MasterConfig): MasterMember[] {
 
 /**
  * Returns this master's Raft address as the setting `masters` has it. That list may use another name for this machine
- * than --host. Then the port identifies this master.
+ * than --host does. In that case the entry with this master's port is chosen, if there is exactly one.
  */
 function ownAddress(values: MasterConfig, members: readonly MasterMember[]): string {
   const { raftAddress } = addressesOf(values);

@@ -1,6 +1,7 @@
 /**
- * `drumline nodehost`: runs one host in this process, or several in processes of their own. Code that opens a host is
- * loaded only where it runs, because it takes a third of the memory of the supervisor.
+ * `drumline nodehost`: runs one host in this process, or several in processes of their own. With several hosts, this
+ * process only supervises them. The code that opens a host is therefore imported only when needed, because it would
+ * take a third of the supervisor's memory.
  */
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";
@@ -50,8 +51,9 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
 }
 
 /**
- * Resolves the setting `instances`. "auto" includes all hosts that have data, so that no replica is missing after a
- * move to a machine with fewer cores. An explicit number is rejected if it is too low to include them.
+ * Returns the number of hosts that the setting `instances` asks for. "auto" depends on the machine's cores, but
+ * includes at least all hosts that have data in the directory, so that no replica is missing after a move to a machine
+ * with fewer cores. An explicit number is rejected if it is too low to include these hosts.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
   if (instances === "auto") return await highestInstanceWithData(data, instancesForMachine(), readHostId);

@@ -53,10 +53,10 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
 }
 
 /**
- * True if an uncaught error is the application's, judging by its stack trace. An exception is safe to survive only if
- * it has interrupted no Drumline function, so the application's code must be at the bottom of the stack. A rejection
- * interrupts nothing, and counts as the application's unless Drumline is the only code in its stack. Frames of Node and
- * of other installed packages are ignored.
+ * True if an uncaught error is the application's, judging by its stack trace. The process may continue after an
+ * exception only if that exception has interrupted no Drumline function. So the outermost caller, at the bottom of the
+ * stack, must be the application's code. A rejection interrupts nothing, and counts as the application's unless
+ * Drumline is the only code in its stack. Frames of Node and of other installed packages are ignored.
  */
 export function isApplicationError(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));

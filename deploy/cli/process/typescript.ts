@@ -27,11 +27,12 @@ import { isOwnFile, isTypeScript, nearestFile, SOURCE_CHANNEL } from "./project-
 /** The esbuild namespace of the virtual modules that load an installed package with `require`. */
 const REQUIRED = "required";
 /**
- * The esbuild namespace of the virtual modules through which files other than the entry import a CommonJS package.
- * Their default export is `exports.default` if a compiler has written one, and otherwise `module.exports`.
+ * The esbuild namespace of the virtual modules that wrap a CommonJS package. They are used when any file but the entry
+ * file imports such a package. The default export of such a wrapper is `exports.default` if a compiler has written one,
+ * and otherwise `module.exports`.
  */
 const IMPORTED = "imported";
-/** Name of the module in memory that imports the entry. */
+/** File name of the generated module, which exists only in memory, that re-exports the application's entry file. */
 const FRONT = "drumline-front.mjs";
 const ERRORS_MAX = 10;
 
@@ -82,8 +83,9 @@ export async function importTypeScript(path: string): Promise<object> {
 type NextHook = (url: string, context: object) => unknown;
 
 /**
- * Hooks of Node's loader that serve one module from memory. Their source text may be run in another thread. `resolve`
- * keeps other hooks, such as OpenTelemetry's, from changing the URL, after which `load` would not recognize it.
+ * Hooks of Node's loader that serve one module from memory. This function may be converted to source text and run in
+ * another thread, so it must use nothing but its arguments. `resolve` keeps other hooks, such as OpenTelemetry's, from
+ * changing the URL, because `load` would not recognize a changed URL.
  */
 function hooksOf(bundleUrl: string, source: string) {
   return {
@@ -98,8 +100,8 @@ async function bundle(entry: string): Promise<string> {
   const folder = dirname(entry);
   try {
     const { outputFiles } = await build({
-      // Export the entry as a namespace object. An ES module has a fixed list of exports, which would lack the names
-      // that `export *` takes from a package.
+      // Export the entry file as a namespace object. The bundle's own list of exports is fixed when it is built, so it
+      // would lack the names that the entry file re-exports from a package with `export *`.
       stdin: { contents: `export * as exported from ${JSON.stringify(entry)};`, resolveDir: folder, sourcefile: FRONT },
       absWorkingDir: folder,
       outfile: "bundle.js",
@@ -191,14 +193,16 @@ async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string):
   const wanted = name.startsWith("file:") ? fileURLToPath(name) : name;
   const { path, external } = await builder.resolve(wanted, { importer, resolveDir, kind, pluginData: builder });
   if (path === "" || external) return undefined;
-  // esbuild applies tsconfig.json only to the files that it has found itself.
+  // Let esbuild resolve a TypeScript file if possible, because it applies tsconfig.json only to the files that it has
+  // found itself.
   if (isTypeScript(path)) return wanted === name ? undefined : { path };
   if (!isLoadedByNode(path, name, importer)) {
     // Prefer the TypeScript source, because a compiled file beside it may be out of date.
     const source = path.replace(/js$/, "ts");
     return { path: isTypeScript(importer) && existsSync(source) ? source : path };
   }
-  // Node finds only some of the names that a CommonJS module exports. `require` gets all.
+  // Only ES modules are left to Node's `import`, which finds only some of the names that a CommonJS module exports.
+  // CommonJS modules are loaded with `require`, which gets all names.
   if (!kind.startsWith("require") && isEsModule(path)) return { path: pathToFileURL(path).href, external: true };
   return { path, namespace: kind.startsWith("require") || importer === entry ? REQUIRED : IMPORTED };
 }
@@ -237,8 +241,9 @@ async function load(path: string): Promise<OnLoadResult | undefined> {
 }
 
 /**
- * True if the file relies on `module`, which tsc gives to every file of a CommonJS project, and esbuild only to those
- * without `export`. A file that asks for `typeof module` does not rely on it.
+ * True if the file relies on the variable `module`, but would lack it in the bundle. tsc gives that variable to every
+ * file of a CommonJS project, while esbuild gives it only to files without `export`. A file that checks `typeof module`
+ * does not rely on it.
  */
 async function lacksModule(path: string, text: string): Promise<boolean> {
   if (!isTypeScript(path) || !/\bmodule\b/.test(text) || isEsModule(path)) return false;

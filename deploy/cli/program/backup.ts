@@ -9,6 +9,7 @@ import type { Run } from "../common/call.js";
 const BACKUP = "a directory on this machine or on the masters, or an id from `backup list`";
 const REASON = ["--reason <text>", "reason, which is recorded and shown to other operators"] as const;
 
+/** Adds the CLI commands `backup`, with its subcommands, and `restore`. */
 export function addBackupVerbs(program: Command, run: Run): void {
   const backup = program.command("backup").description("create, list and verify backups");
   const load = (): Promise<typeof import("../backup/backup.js")> => import("../backup/backup.js");
@@ -28,7 +29,10 @@ export function addBackupVerbs(program: Command, run: Run): void {
   addRestoreVerb(program, run);
 }
 
-/** `backup create` and `master backup` are the same command. */
+/**
+ * Gives `command` the options and the action of creating a backup. `backup create` and `master backup` both use it, and
+ * so are the same command.
+ */
 export function defineBackupCreateCommand(command: Command, run: Run): void {
   command
     .description("back up all shards and the masters' state (shard 0), and verify the backup")

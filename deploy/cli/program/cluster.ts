@@ -14,7 +14,7 @@ async function confirm(question: string): Promise<boolean> {
   return /^y(es)?$/i.test(await ask(question, "nothing"));
 }
 
-/** Adds the verbs of `cluster`. */
+/** Adds the CLI command `cluster`, with its subcommands (verbs). */
 export function addClusterVerbs(program: Command, run: Run): void {
   const cluster = program
     .command("cluster")

@@ -52,6 +52,7 @@ const COPY_TEXTS: Readonly<Record<string, string>> = {
   restored: "a copy from a backup, only for clients that name it",
 };
 
+/** Adds the CLI commands `keyspace` and `object`, with their subcommands (verbs). */
 export function addKeyspaceVerbs(program: Command, run: Run): void {
   const keyspace = program
     .command("keyspace")
@@ -132,8 +133,8 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
 }
 
 /**
- * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check that too, but only after the
- * masters have carried out the rest of the command.
+ * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check that too, but by then the
+ * masters would already have carried out the rest of the CLI command.
  */
 async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
@@ -142,8 +143,8 @@ async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | 
 }
 
 /**
- * Sets the change log size by calling the shards, which store this setting instead of the masters. Resolves to the
- * lines to print.
+ * Sets the change log size. It calls the shards, because this setting is stored in each shard and not by the masters.
+ * Resolves to the lines to print.
  */
 async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | undefined, dryRun: boolean) {
   if (bound === undefined) return [];
@@ -218,7 +219,7 @@ async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Pro
   if (!output.json) output.line(`keyspace ${name} has ${pluralize(keyspace.shards.length, "shard")}`);
 }
 
-/** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */
+/** Without --yes this is only a dry run. The exit code is then 1, unless --dry-run was given, as for `shard delete`. */
 async function deleteKeyspace({ output, admin }: Call, name: string, flags: DeleteFlags): Promise<number> {
   const dryRun = isDryRun(flags);
   const options = { deleteShards: flags.shards === true, dryRun, ...audit(flags) };

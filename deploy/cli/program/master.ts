@@ -6,6 +6,7 @@ import type { Run } from "../common/call.js";
 import type { Flags } from "../common/settings.js";
 import { defineBackupCreateCommand } from "./backup.js";
 
+/** Adds the subcommands (verbs) of `drumline master`, such as `add` and `recover`. */
 export function addMasterVerbs(master: Command, run: Run): void {
   ordered(master.command("add <address>"))
     .description("add a master by its Raft address (host:port or port); start it afterwards")

@@ -7,6 +7,7 @@ import type { ErrorFlags } from "../object/errors.js";
 import type { ListFlags, RepairFlags } from "../object/repair.js";
 import type { TransferFlags } from "../object/transfer.js";
 
+/** Adds the CLI command `object`, with its subcommands (verbs). */
 export function addObjectVerbs(program: Command, run: Run): void {
   const object = program
     .command("object")

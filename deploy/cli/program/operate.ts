@@ -142,7 +142,7 @@ function planned(command: Command): Command {
   return explained(command).option("--dry-run", "only show the effect");
 }
 
-/** A command that takes hosts by name, by machine, or both. */
+/** Adds a subcommand of `host` that selects hosts by their names, by --machine, or in both ways. */
 function onHosts(host: Command, verb: string): Command {
   return host.command(`${verb} [host...]`).option("--machine <name>", "select all hosts on this machine");
 }

@@ -2,8 +2,9 @@
  * Finds options that a command would accept and then ignore, before the command runs.
  *
  * Invariant: no option is ignored silently. A command is refused if it would do something other than its options say.
- * If its result is still right, it runs and prints a warning. Commands that run a process are never refused here,
- * because a process that has started once must start again after an upgrade.
+ * If its result is still right, it runs and prints a warning. Commands that run a server process, such as `nodehost`,
+ * are never refused here. A command line that works today must still start its process after an upgrade that adds
+ * rules.
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";
@@ -205,7 +206,7 @@ function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[]
 
 /**
  * Finds settings of a master process that are given to a subcommand such as `master status`, where they have no effect.
- * The command `master` parses these settings at any position.
+ * The parser accepts them there, because the parent command `master` takes its options at any position.
  */
 function settingsBesideVerb(path: string, settings: Given, given: Given): Finding[] {
   const isRecovery = path === "master recover";

@@ -67,8 +67,8 @@ export async function runCli(args: readonly string[]): Promise<number> {
 }
 
 /**
- * Commands with an option for each setting. Only these load the table of settings, as its validator takes a fifth of
- * the start time.
+ * Commands with an option for each setting. Only these commands import the table of settings, because loading its
+ * validation library takes a fifth of the start time.
  */
 const WITH_SETTINGS: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "config", "completion"]);
 
@@ -122,8 +122,9 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
 }
 
 /**
- * Passes the global --tls-dir on. The root command consumes this flag at any position, so the value is copied to a
- * subcommand that defines the option itself. Other commands get it through DRUMLINE_TLS_DIR.
+ * Passes the global --tls-dir on to the subcommand. The root command consumes this flag at any position, so a
+ * subcommand that defines the same option would never see it. The value is therefore copied to that subcommand. Other
+ * commands get it through DRUMLINE_TLS_DIR.
  */
 function passTlsDir(program: Command, command: Command): void {
   const { tlsDir } = program.opts<GlobalFlags>();
@@ -174,7 +175,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
     return typeof result === "number" ? result : undefined;
   } catch (error) {
     // Host ids are replaced by names only in errors from servers, which have a cause. Other errors keep their ids, for
-    // example the one about an ambiguous host.
+    // example the error for an argument that matches several hosts.
     if (isOpError(error) && error.cause !== undefined) {
       await output.learnNames(error.message);
       error.message = output.named(error.message);

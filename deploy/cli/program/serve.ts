@@ -4,7 +4,7 @@ import type { Run } from "../common/call.js";
 import type { AddSettings, Flags } from "../common/settings.js";
 import type { CertificatesFlags } from "../local/certificates.js";
 
-/** Adds the commands. `serve` has the settings of hosts and of masters. */
+/** Adds the CLI commands `serve` and `certificates`. `serve` has the settings of hosts and of masters. */
 export function addServeVerbs(program: Command, run: Run, addSettings: AddSettings): void {
   const serve = program
     .command("serve [module]")

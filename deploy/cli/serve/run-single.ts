@@ -73,7 +73,7 @@ export async function runSingle(serving: Serving): Promise<never> {
       signal,
       onFatal,
       onHostOpen: (host, { metrics }) => {
-        // Without an HTTP port, nothing serves the metrics.
+        // Without an HTTP port, nothing serves the metrics, so the hooks get a registry that is never read.
         const { promRegistry } = metrics instanceof ProcessMetrics ? metrics : new ProcessMetrics();
         return runHostStartHooks(apps, lifecycle, { host, logger, metrics: promRegistry });
       },
@@ -88,8 +88,8 @@ export async function runSingle(serving: Serving): Promise<never> {
 }
 
 /**
- * Returns the warning that a new deployment is being created. It is needed because a cluster machine that is started
- * without its settings would also create a new deployment, and accept clients' writes.
+ * Returns the warning that a new deployment is being created. It is needed because this can happen by mistake: a
+ * machine of a cluster that is started without its settings creates a separate deployment, and accepts clients' writes.
  */
 function foundingText({ data, host }: Serving["config"]["values"]): string {
   const what = `FOUNDING A NEW DEPLOYMENT of one process on ${host}, because ${data} is empty and no setting names masters`;

@@ -9,13 +9,16 @@ import { parseWholeNumberParam } from "./query-params.js";
 
 const PAGE = 100;
 /**
- * Number of hosts that are processed between two yields. It is large because each call of `toHostMessages` also
- * iterates over all hosts.
+ * Number of hosts that are processed between two yields to the event loop. It is large to keep the number of batches
+ * low: for each batch, `toHostMessages` also iterates over all hosts.
  */
 const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
 
-/** Worst first. If not all hosts fit into an answer, the worst ones are shown. */
+/**
+ * The states of hosts that are not in normal operation, worst first. If not all hosts fit into an answer, the worst
+ * ones are shown.
+ */
 const STATES = [
   ...["down", "refused", "isolated", "cloned", "wiped", "disconnected", "failing", "suspect", "stopping", "unknown"],
   "maintenance",
@@ -33,7 +36,7 @@ export interface HostCell {
   readonly version: string;
   /** When the host was started, by the masters' wall clock, in milliseconds since 1970; 0 if unknown. */
   readonly startedAtMs: number;
-  /** Number of shard members that the host has or will get. */
+  /** Number of shard members that are on this host, including those that are still to be created there. */
   readonly members: number;
   readonly leaders: number;
   readonly diskUsedBytes: number;
@@ -44,6 +47,7 @@ export interface HostCell {
   readonly silentMs: number;
 }
 
+/** The hosts that the dashboard's overview shows, each as one cell of its host map. */
 export interface HostCells {
   readonly hosts: readonly HostCell[];
   /** Number of hosts that are omitted. None of them is in a worse state than those in the list. */
@@ -107,7 +111,10 @@ export function hostName({ labels, raftAddress }: HostRecord): string {
   return labels["name"] || raftAddress;
 }
 
-/** Pads numbers, so that host-2 sorts before host-10. Unlike a collator, this is the same in every master's locale. */
+/**
+ * Pads numbers, so that host-2 sorts before host-10. Unlike `Intl.Collator`, this gives the same order in every
+ * master's locale.
+ */
 function sortKey(name: string): string {
   return name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(12, "0"));
 }

@@ -28,9 +28,10 @@ export function operationsOfShard({ view, plan }: LeaderState, shardId: number) 
 }
 
 /**
- * Returns how many steps to hide because the operation promotes an existing member, or 0 for any other operation. A
- * promotion has the same list of steps as a new replica, but skips those that add and fill the replica. A step gets its
- * expected config change index only when it becomes the current step, so a skipped step has none.
+ * If the operation promotes an existing member, returns how many of its first steps the dashboard hides. Returns 0 for
+ * any other operation. A promotion has the same list of steps as the creation of a replica, but skips those that add
+ * and fill the replica. A step gets its `expectedCci` only when it becomes the current step. So a past step whose
+ * `expectedCci` is still 0 was skipped.
  */
 function skippedCopySteps({ steps, step }: Operation): number {
   const join = steps.findIndex(({ kind }) => kind === "join");

@@ -24,6 +24,7 @@ const NOTES_MAX = 20;
 const REASON_LENGTH_MAX = 200;
 const IMBALANCES: ReadonlySet<string> = new Set(["unevenLeaders", "unevenReplicas"]);
 
+/** Basic facts about the deployment and its masters, for the header of the dashboard. */
 export interface DeploymentInfo {
   readonly deploymentId: number;
   readonly masterId: number;
@@ -55,12 +56,13 @@ export function dashboardHeader({ view, plan, about }: DashboardContext) {
   };
 }
 
+/** Computes the data of the dashboard's overview page, in steps. */
 export function* overview(dashboard: DashboardContext): SteppedComputation<object> {
   const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
-  // Collect the deployment-wide reasons why the planner does not act. Imbalances are left out, because placement rules
-  // can make them permanent. Only the `plan` command shows them.
+  // Collect the deployment-wide reasons why the planner does not act. Uneven numbers of leaders or replicas are left
+  // out, because placement rules can make them permanent. Only the `plan` command shows them.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
     .map(({ waits }) => waitsText(waits));

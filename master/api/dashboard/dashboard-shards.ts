@@ -34,6 +34,7 @@ const SORTS = {
   size: (load: ShardLoad) => load.sizeBytes,
 };
 
+/** A figure by which the dashboard's shard table can be sorted. */
 export type ShardSort = keyof typeof SORTS;
 
 interface Wanted extends Filter {
@@ -92,7 +93,10 @@ export function* selectShards(leading: LeaderState, wanted: Wanted) {
   return { shards, found, before, limit: wanted.limit };
 }
 
-/** Shards that may be in `state`. Unhealthy states are looked up in the plan, which avoids a scan of all shards. */
+/**
+ * Yields the shards that may be in `state`. For an unhealthy state it reads the masters' latest plan, which lists the
+ * shards with problems, and so avoids a scan of all shards.
+ */
 function* candidates({ view, plan }: LeaderState, state: string): Generator<ShardRecord> {
   if (state === "" || state === "healthy") {
     const troubled = new Set(plan.shards.filter((s) => s.health !== "healthy").map((s) => s.shardId));

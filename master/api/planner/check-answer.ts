@@ -1,11 +1,17 @@
-/** Validates the answer of a planner module. One invalid placement means a bug, so the whole answer is refused. */
+/**
+ * Validates the answer of a planner module, the operator's own code that chooses the hosts for shards. One invalid
+ * placement means a bug, so the whole answer is refused.
+ */
 import type { ManagedShard, PlannerInput } from "../../../shared/client/masters/index.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 
 const REASON = /^[^\p{Cc}\p{Cf}\p{Cs}]{0,200}$/u;
 
-/** Returns the placements that differ from the current state. Throws an Error that names the first invalid value. */
+/**
+ * Validates the placements that the operator's planner module has returned, and returns those that differ from the
+ * current state. Throws an Error that names the first invalid value.
+ */
 export function* checkPlannerAnswer(answer: unknown, input: PlannerInput): SteppedComputation<ShardPlacement[]> {
   if (!Array.isArray(answer)) return wrong("the answer", answer, "an array of placements");
   const hostIds = new Set(input.hosts.map(({ hostId }) => hostId));

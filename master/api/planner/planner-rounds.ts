@@ -1,6 +1,6 @@
 /**
- * On the leading master, asks the operator's planner module once per report interval and gives its answer to the leader
- * loop.
+ * A planner module is the operator's own code that chooses the hosts for shards. The leading master asks it once per
+ * interval of the hosts' reports, and passes the answer to the leader loop, which plans and starts the moves.
  *
  * Invariants: the loop never waits for the module. An answer is valid only in the term in which it was requested, and
  * only until the module fails. Consecutive failures are recorded as a single event.
@@ -24,7 +24,7 @@ import { shardOf, stateOfKeyspaceShard } from "../../views/shard-views.js";
 import { hostList } from "../../views/views.js";
 import { checkPlannerAnswer } from "./check-answer.js";
 
-/** Runs the operator's planner module. */
+/** Runs the planner module, the operator's own code that chooses the hosts for shards. */
 export interface PlannerRunner {
   /**
    * Calls the planner module. Only one call may be in flight. The result is not validated, and the promise may never
@@ -39,13 +39,14 @@ const ANSWER_MS = 10_000;
 const INTERVALS_AFTER_FAILURE = 10;
 const NOTHING: PlannerModuleResult = { placements: [], problem: "" };
 
+/** On the leading master, regularly asks the operator's planner module where shards should be placed. */
 export class PlannerModulePoller {
   readonly #master: Master;
   readonly #runner: PlannerRunner | undefined;
   /** Timer for the next call of the planner module, or for the deadline of the current call. */
   #timer: TimerHandle | undefined;
   #closed = false;
-  /** Cache of the shards that the planner module places; valid for this revision of shard 0. */
+  /** Cache of the shards that the planner module places; valid as long as the state of shard 0 has this `revision`. */
   #chosen: { readonly revision: number; readonly shards: readonly ShardRecord[] } = { revision: -1, shards: [] };
 
   /**
@@ -147,8 +148,8 @@ export class PlannerModulePoller {
   }
 
   /**
-   * Records a failure or a recovery of the module as an event. Compares with the last such event in shard 0, so that a
-   * new leader also records the recovery from a failure that its predecessor saw.
+   * Records a failure or a recovery of the module as an event. It decides from the last such event in shard 0, and not
+   * from its own memory. So a new leader also records the recovery from a failure that its predecessor saw.
    */
   async #record({ problem }: PlannerModuleResult): Promise<void> {
     const { store, options } = this.#master;

@@ -1,10 +1,11 @@
 /**
  * Combines the changes in an archive into the lines of an export. Neither the keyspace nor one collection needs to fit
- * into memory: each change is split into entries, and an external sort brings the entries of an object together, with
- * the latest entry of each row first.
+ * into memory: each change is split into entries, which are lines of text (not Raft log entries). An external sort
+ * brings the entries of an object together, with the latest entry of each row first.
  *
- * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains. The
- * age decreases with each change, so later changes sort first. Values stay in their JSON form, with their tags.
+ * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains.
+ * `age` is a counter that decreases with each change, so later changes sort first. Values stay in their JSON form,
+ * including the tags that mark types which JSON lacks.
  */
 import { crc32 } from "node:zlib";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
@@ -16,19 +17,20 @@ import type { LineSorter } from "./sorter.js";
 /** The kinds of entries. Their values sort in the order in which `FoldedObject` must receive them. */
 const KIND = { history: "0", head: "1", timer: "2", row: "3" } as const;
 /**
- * The age of the first change; each later change has a lower age. All ages have the same number of base-36 digits, so
- * that they sort as text.
+ * The `age` of the first change. An age is a counter in each line that is sorted. Each later change has a lower age, so
+ * that it sorts earlier. All ages have the same number of base-36 digits, so that they sort as text.
  */
 const FIRST_AGE = 36 ** 9 - 1;
 
+/** Identifies an object by its type and key. */
 export interface ObjectName {
   readonly type: string;
   readonly key: string;
 }
 
 /**
- * How recent a change in the archive is: whether it comes after the mark that `--changed-after` selects, and whether it
- * is in the last base directory that has a mark.
+ * How recent a change in the archive is. `isLater`: it comes after the mark that `--changed-after` selects.
+ * `isInLastBase`: it is in the last base directory (format.ts) that has a mark.
  */
 export interface ChangeRecency {
   readonly isLater: boolean;
@@ -45,6 +47,7 @@ export interface ArchiveExportListener {
 type Present = Extract<RecordChange, { readonly removed: false }>;
 type Head = [version: number, reset: boolean, collections: [name: string, last: number, cleared: boolean][]];
 
+/** Combines the changes in an archive into the lines of an export, which have each object's state at one mark. */
 export class ArchiveExportBuilder {
   readonly #sorter: LineSorter;
   #age = FIRST_AGE;
@@ -78,13 +81,14 @@ export class ArchiveExportBuilder {
 
   /**
    * Adds one change to the history that decides which objects have changed after `--changed-after`. Call it in order,
-   * from the base directory that contains that time up to the last mark. Each base begins with a listing that repeats
-   * unchanged objects, so revisions are compared. Revisions can repeat after a restore, so a checksum of the state is
+   * from the base directory (format.ts) that contains that time up to the last mark. Each base begins with a listing of
+   * all objects, including unchanged ones, so a record alone does not prove a change. Therefore the object's revisions,
+   * which change whenever it does, are compared. Revisions can repeat after a restore, so a checksum of the state is
    * compared too.
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: ChangeRecency): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
-    // Deleting a timer does not change the revision.
+    // Record the deletion of a timer separately, because it does not change the object's revision.
     const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;
     this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase, endsTimer])}`);
   }
@@ -112,10 +116,13 @@ export class ArchiveExportBuilder {
 /** The rows of one collection, or the timers. */
 interface Part {
   readonly last: number;
-  /** The `age` of the latest change that cleared the collection. Older entries are ignored. */
+  /**
+   * The `age` (a counter that is lower for later changes) of the latest change that cleared the collection. Older
+   * entries are ignored.
+   */
   cleared?: string;
   readonly items: string[];
-  /** Number of items that were written in lines of their own. */
+  /** Number of rows or timers that were written in separate lines of the export, before the object's main line. */
   separate: number;
 }
 
@@ -131,7 +138,10 @@ class FoldedObject {
   #hasEarlierStamp = false;
   /** The object's version and JSON fields at the exported mark. Undefined if it does not exist at that mark. */
   #own: { readonly version: number; readonly fields: string } | undefined;
-  /** The `age` of the latest change that removed or reset the object. Older entries are ignored. */
+  /**
+   * The `age` (a counter that is lower for later changes) of the latest change that removed or reset the object. Older
+   * entries are ignored.
+   */
   #reset: string | undefined;
   readonly #timers: Part = { last: 0, items: [], separate: 0 };
   readonly #collections = new Map<string, Part>();
@@ -187,8 +197,8 @@ class FoldedObject {
   }
 
   /**
-   * True if the object belongs in the export. With `--changed-after`, that includes an object that was created later:
-   * it exists at the last mark, and has no entry before that time.
+   * True if the object belongs in the export. With `--changed-after`, that includes an object that was created after
+   * the given time. Such an object exists at the archive's last mark, and has no entry from before the given time.
    */
   #isChosen(): boolean {
     return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));
@@ -196,8 +206,8 @@ class FoldedObject {
 
   #addHistory(stamp: string, [isLater, isInLastBase, endsTimer]: readonly boolean[]): void {
     if (this.#hasEarlierStamp) return;
-    // An object that is missing from the last base directory no longer exists. If it was removed between two bases,
-    // neither base records the removal.
+    // Each base directory begins with a listing of all objects, so an object that is missing from the last base no
+    // longer exists. That must be inferred: if it was removed between two bases, neither base records the removal.
     this.#lastStamp ??= isInLastBase ? stamp : "";
     this.#isWanted ||= stamp !== this.#lastStamp || Boolean(isLater && endsTimer);
     this.#hasEarlierStamp = !isLater;

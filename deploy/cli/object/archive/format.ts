@@ -16,26 +16,28 @@ export const FORMAT = 1;
 /** Suffix of the one file that is still being written. */
 export const OPEN_FILE_SUFFIX = ".open";
 /**
- * Name of the file that holds the last durable mark. Only this file can tell that the newest files of an archive are
- * missing.
+ * Name of the file that holds the last durable mark. Without it, a reader could not notice that the newest files of an
+ * archive are missing.
  */
 export const LAST_MARK_FILE = "last-mark.json";
+/** Matches the name of a base: a directory of an archive, with a listing of all objects and the changes after it. */
 export const BASE_NAME = /^base-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3}Z)$/;
+/** Matches the name of a numbered file of an archive, whether it is finished or still open. */
 export const FILE_NAME = /^(\d{6})\.jsonl(?:\.open)?$/;
 
 const CHANGE_START = Buffer.from('{"type":');
 const SEAL_BYTES = sealOf(0).length;
 
 /**
- * The mark includes every write that was acknowledged before `from`, and nothing from after `to`. ISO times sort as
- * text.
+ * A point in time that can be recovered from an archive. Its state includes every write that was acknowledged before
+ * `from`, and nothing from after `to`. Both are ISO times, so they can be compared as text.
  */
 export interface Mark {
   readonly from: string;
   readonly to: string;
 }
 
-/** The first line of each file. */
+/** The first line of each file of an archive. */
 export interface Header {
   readonly archive: number;
   readonly keyspace: string;
@@ -56,6 +58,9 @@ export interface Checkpoint {
   readonly mark?: Mark;
 }
 
+/**
+ * The content of a line that ends with a checksum (is "sealed"): a file's header, a checkpoint, or the end of a file.
+ */
 export type SealedLineContent = Header | Checkpoint | { readonly end: true };
 
 /** Returns the name of the base directory that begins at this time. */
@@ -68,18 +73,22 @@ export function timeOfBase(base: string): number {
   return Date.parse(base.replace(BASE_NAME, "$1:$2:$3"));
 }
 
+/** Returns the name of the finished archive file with this number, such as "000012.jsonl". */
 export function fileName(number: number): string {
   return `${String(number).padStart(6, "0")}.jsonl`;
 }
 
+/** Formats a change of an object as one line of an archive, with its line feed. */
 export function changeLine({ type, ...fields }: RecordChange): string {
   return `${valueToJson({ type, ...fields })}\n`;
 }
 
+/** True if this line of an archive records a change of an object, and is not a header, checkpoint or end line. */
 export function isChange(line: Buffer): boolean {
   return CHANGE_START.every((byte, at) => line[at] === byte);
 }
 
+/** Returns the checkpoint to write after this batch of the change feed. */
 export function checkpointOf({ cursor, mark }: RecordBatch): Checkpoint {
   return { cursor, ...(mark && { mark: { from: isoOf(mark.fromMs), to: isoOf(mark.toMs) } }) };
 }

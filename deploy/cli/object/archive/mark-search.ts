@@ -1,7 +1,7 @@
 /**
- * Finds the mark of an archive for a time. The archiver's clock may have been corrected in either direction, so the
- * marks form several sequences of increasing times. Each sequence has one candidate: its last mark that is not after
- * the wanted time.
+ * Finds the mark of an archive for a time. The archiver's clock may have been corrected in either direction. Whenever
+ * it was set back, the times of the marks start again at an earlier value, so the marks form several sequences of
+ * increasing times. Each sequence has one candidate: its last mark that is not after the wanted time.
  */
 import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
 import { sampleTimes } from "./base-times.js";
@@ -10,11 +10,12 @@ import { type ArchiveReader, isArchiveDamage, isMarked, type MarkedPosition } fr
 /** A mark that is older than this counts as stale, because a running archiver writes marks more often. */
 export const STALE_MS = 10_000;
 /**
- * Margin around the sampled times of a base directory (base-times.ts). If the clock has jumped, marks can lie outside
- * these times by up to the age of a file.
+ * The time span of a base directory is estimated from one time per file (base-times.ts). If the clock has jumped, marks
+ * can lie outside the estimate by up to the time for which a file stays open. This margin is then added at both ends.
  */
 const SAMPLE_ERROR_MS = 120_000;
 
+/** The result of searching an archive for the mark that belongs to a time. */
 export interface FoundMark {
   readonly position: MarkedPosition;
   /** Other marks that the time may mean, because the clock was set back. */
@@ -24,14 +25,19 @@ export interface FoundMark {
 interface Candidate {
   readonly position: MarkedPosition;
   readonly toMs: number;
-  /** True if it is known that this sequence of increasing times has no closer mark. */
+  /**
+   * True if no mark is closer to the wanted time in this sequence of increasing times: the mark has exactly that time,
+   * or the next mark is after it.
+   */
   isFinal: boolean;
 }
 
 interface BaseSearch {
   /** The candidate marks, in reverse order of writing. */
   readonly candidates: readonly Candidate[];
-  /** Set if damage may hide a closer mark. */
+  /**
+   * Set if the base directory is damaged, and the unreadable part may have a mark that is closer to the wanted time.
+   */
   readonly damage?: OpError;
 }
 
@@ -46,9 +52,9 @@ export function findLastMark(archive: ArchiveReader): FoundMark | undefined {
 }
 
 /**
- * Finds the latest mark that is not after `timeMs`. If the clock showed the time twice, the later occurrence wins,
- * since the corrected clock is more likely right. The exact time of a mark always selects that mark. Throws if a closer
- * mark may have been lost.
+ * Finds the latest mark that is not after `timeMs`. If the archiver's clock was set back, and so passed that time
+ * twice, the later occurrence wins, since the corrected clock is more likely right. The exact time of a mark always
+ * selects that mark. Throws if a closer mark may have been lost.
  */
 export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | undefined {
   const candidates: Candidate[] = [];

@@ -3,6 +3,7 @@ import type { HttpServer } from "../../../../shared/access/http.js";
 import { MS_PER_SECOND, TextMetrics } from "../../../../shared/env/text-metrics.js";
 import type { Mark } from "./format.js";
 
+/** The state of a running `object changes --to` (an archiver), from which its metrics are computed. */
 export interface ArchiverStatus {
   readonly keyspace: string;
   readonly directory: string;

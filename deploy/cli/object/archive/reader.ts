@@ -28,8 +28,8 @@ import {
 import { isoOf } from "./time.js";
 
 /**
- * The position just after a checkpoint line. `offset` and `checksum` refer to its file, and `bytes` counts from the
- * start of its base directory.
+ * The position in an archive just after a checkpoint line (format.ts). `offset` counts the bytes of that line's file up
+ * to here, and `checksum` is their CRC-32. `bytes` counts from the start of the base directory, across its files.
  */
 export interface Position extends Checkpoint {
   readonly header: Header;
@@ -38,6 +38,7 @@ export interface Position extends Checkpoint {
   readonly bytes: number;
 }
 
+/** The position in an archive just after a checkpoint line that has a mark. */
 export type MarkedPosition = Position & { readonly mark: Mark };
 
 export function isMarked(position: Position): position is MarkedPosition {
@@ -67,6 +68,7 @@ export function basesIn(directory: string): string[] {
   return (undefinedIfMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
 }
 
+/** Reads the files of an archive and verifies their checksums, even while the archive is being written. */
 export class ArchiveReader {
   readonly directory: string;
   readonly bases: readonly string[];
@@ -105,8 +107,9 @@ export class ArchiveReader {
       if (mark !== undefined && mark.to < earliest) earliest = mark.to;
       yield position;
     }
-    // The expected mark itself must be there, unless it belongs to an earlier base. A mark with a later time proves
-    // nothing, because the clock may have been set back.
+    // The next base's header, or else `LAST_MARK_FILE`, names the last mark that was written. Exactly that mark must be
+    // in this base, unless it belongs to an earlier base. A mark with a later time proves nothing, because the clock
+    // may have been set back.
     const expected = this.#markAfter(base);
     if (expected === undefined || times.has(expected.to) || expected.to < earliest) return;
     const what = `the archive had a mark at ${expected.to}, but ${join(this.directory, base)} ends before it`;
@@ -114,8 +117,8 @@ export class ArchiveReader {
   }
 
   #markAfter(base: string): Mark | undefined {
-    // Skip base directories that no longer exist: a writer that resumes deletes the later bases that have no
-    // checkpoint.
+    // Skip base directories that were deleted after they were listed. A writer that resumes an archive deletes the
+    // later bases that have no checkpoint.
     for (const later of this.bases.filter((name) => name > base && existsSync(join(this.directory, name)))) {
       for (const { header } of this.checkpoints(later)) return header.previous;
     }
@@ -166,7 +169,8 @@ export class ArchiveReader {
       } finally {
         closeSync(file);
       }
-      // A crash may leave anything after the last checkpoint of the open file.
+      // The last file needs no proper end while it is open, because a crash may leave any bytes after its last
+      // checkpoint.
       if (isEnded || (isOpen && number === count)) continue;
       throw damaged(
         `${path}${isOpen ? OPEN_FILE_SUFFIX : ""} is cut off or was changed, at or after line ${soundLines + 1}`,
@@ -189,8 +193,8 @@ export class ArchiveReader {
 
 /**
  * Opens a file under its finished name, or with the suffix `OPEN_FILE_SUFFIX`. A copy of an archive may have both
- * forms, and the finished file is preferred. Its name is tried twice, because the archiver may finish the file between
- * two attempts.
+ * forms, and the finished file is preferred. The finished name is tried again at the end, because the archiver may
+ * finish and rename the file between the first two attempts.
  */
 function openFile(path: string): { file: number; isOpen: boolean } {
   for (const suffix of ["", OPEN_FILE_SUFFIX, ""]) {

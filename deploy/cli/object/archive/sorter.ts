@@ -13,17 +13,24 @@ import { fileLines } from "./file-lines.js";
 const MEMORY_CHARS = 24 * 1024 * 1024;
 const LINE_CHARS = 200;
 const WRITE_CHARS = 256 * 1024;
-/** This many runs of one size are merged into one, because a merge holds a line of each run in memory. */
+/**
+ * As soon as this many sorted temporary files (runs) of one size exist, they are merged into one. That limits the
+ * number of runs, which matters because a merge holds a line of each run in memory.
+ */
 const FAN_IN = 16;
 
 type Lines = Iterator<string, undefined> & Iterable<string>;
 
+/** Sorts more lines than fit into memory, by an external merge sort in temporary files. */
 export class LineSorter {
   readonly #directory: string;
   readonly #memoryChars: number;
   #held: string[] = [];
   #heldChars = 0;
-  /** The file descriptors of the runs, indexed by the number of merges that their lines have been through. */
+  /**
+   * The file descriptors of the sorted temporary files (runs), indexed by the number of merges that their lines have
+   * been through.
+   */
   readonly #runs: number[][] = [];
 
   constructor(directory: string, memoryChars = MEMORY_CHARS) {

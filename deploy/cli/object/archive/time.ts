@@ -13,6 +13,7 @@ const MINUTE_MS = 60_000;
 const MONTHS_OR_MINUTES = /^\s*[\d.]+ ?M(?![a-zA-Z])/;
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: MINUTE_MS };
 
+/** Formats milliseconds since 1970 as an ISO 8601 time in UTC. */
 export function isoOf(timeMs: number): string {
   return new Date(timeMs).toISOString();
 }
@@ -22,6 +23,7 @@ function clockAt(timeMs: number, offset = -new Date(timeMs).getTimezoneOffset())
   return isoOf(timeMs + offset * MINUTE_MS).slice(0, -1);
 }
 
+/** Formats a time for people, both in UTC and in the local time zone. */
 export function timeText(timeMs: number): string {
   return `${isoOf(timeMs)} (${clockAt(timeMs).slice(0, 19).replace("T", " ")} local time)`;
 }

@@ -2,9 +2,9 @@
  * Writes the batches of the change feed into an archive (format.ts). The caller must hold the lock of the directory,
  * and must discard the writer after any error: a new writer continues at the last checkpoint.
  *
- * Invariants: a finished file never changes, and ends just after a checkpoint. A mark is durable before LAST_MARK_FILE
- * names it, and all files of its base directory exist at that time. A base with a mark is deleted only when a later
- * base has a mark in a finished file.
+ * Invariants: a finished file never changes, and ends just after a checkpoint. LAST_MARK_FILE names a mark only after
+ * that mark is durable, and all files of the mark's base directory exist at that time. A base that contains a mark is
+ * deleted only when a later base contains a mark in a finished file.
  */
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -36,17 +36,18 @@ const MIB = 1024 * 1024;
  */
 const MARK_INTERVAL_MS = 1_000;
 /**
- * A file is finished when it reaches either limit. `ageMs` bounds how much recent history is missing from a copy that
- * has only the finished files.
+ * A file is finished when it reaches either limit. Somebody may copy only the finished files of an archive. `ageMs`
+ * bounds how much recent history such a copy lacks.
  */
 const FILE = { ageMs: 60_000, bytes: 64 * MIB };
 /**
- * Limits of a base directory. A new base begins after `ageMs`, or after --keep if that is shorter. An export reads a
- * whole base, so a new base also begins when the current one has reached both `bytes` and `growth` times the size of
- * its initial listing of all objects.
+ * Limits of a base directory, which holds a listing of all objects and the changes after it. A new base begins after
+ * `ageMs`, or after --keep if that is shorter. An export reads a whole base, so the size is limited too. A new base
+ * begins when the current one is at least `bytes` large, and also at least `growth` times as large as its listing.
  */
 const BASE = { ageMs: 86_400_000, bytes: 1024 * MIB, growth: 5 };
 
+/** The options of an `ArchiveWriter`. */
 export interface WriterOptions {
   readonly keyspace: string;
   /** How long to keep history. Infinity keeps all base directories. */
@@ -75,6 +76,7 @@ interface OpenFile {
   checksum: number;
 }
 
+/** Writes the batches of a keyspace's change feed into the files of an archive, and deletes expired history. */
 export class ArchiveWriter {
   readonly #directory: string;
   readonly #options: WriterOptions;
@@ -159,8 +161,8 @@ export class ArchiveWriter {
   }
 
   /**
-   * Finishes the open file if it is older than `FILE.ageMs`. Call it regularly even if no batches arrive: the last file
-   * matters most when the deployment is gone.
+   * Finishes the open file if it is older than `FILE.ageMs`. Call it regularly even if no batches arrive. They also
+   * stop when the deployment is lost, and that is when the last file is needed most.
    */
   finishOldFile(): void {
     if (this.#file && Math.abs(this.#options.now() - this.#file.openedMs) >= FILE.ageMs) this.finishFile();
@@ -185,8 +187,8 @@ export class ArchiveWriter {
    */
   endBase(gap?: string): void {
     this.finishFile();
-    // Delete a base whose listing of all objects is unfinished. It has no mark and is useless, and repeated failures
-    // would fill the disk.
+    // Delete a base whose listing of all objects is unfinished. It has no mark, so nothing can be recovered from it,
+    // and repeated failures would fill the disk with such bases.
     if (this.#base !== undefined && this.isListing) this.#deleteBase(this.#base.header.base);
     if (gap !== undefined) this.#options.note(`warning: the archive needs a new base, because ${gap}`);
     this.#base = undefined;
