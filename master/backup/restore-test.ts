@@ -16,8 +16,8 @@ const READY_MS = 60_000;
 
 /** Resolves to the index of the export. Rejects with the reason if the export cannot be restored. */
 export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<number> {
-  // A container may have no writable temporary directory. The backup's directory is only the second choice, because it
-  // may be on a network file system that has no locks.
+  // A container may have no writable temporary directory. The fallback is the backup's directory. It is only the second
+  // choice, because it may be on a network file system that has no locks.
   const scratch = await scratchIn(tmpdir()).catch(() => scratchIn(path.dirname(from)));
   try {
     const dataDir = path.join(scratch, "data");

@@ -41,7 +41,7 @@ export interface DashboardRequest {
   readonly headers: IncomingHttpHeaders;
 }
 
-/** Handles a GET request. Undefined: the page does not exist. */
+/** The dashboard's handler for GET requests. It resolves to undefined if the requested page does not exist. */
 export type Dashboard = (request: DashboardRequest) => Promise<DashboardResponse | undefined>;
 
 const FRESH_MS = 500;
@@ -79,7 +79,7 @@ const GUARDS = {
 
 /**
  * Returns the Content-Security-Policy. It allows only scripts, styles and data from this server, and no embedding in
- * frames. Pages may also check whether other masters are alive.
+ * frames. A page may also connect to the dashboards of the other masters, to check whether they are alive.
  */
 function policy(masters: readonly MasterDashboardAddress[]): string {
   const origins = masters.map(({ origin }) => origin).filter((origin) => PLAIN_ORIGIN.test(origin));

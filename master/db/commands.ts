@@ -83,6 +83,7 @@ export const COMMAND_VERSION = 2;
  */
 export const NEW_REPLICA = 0;
 
+/** A change to the masters' replicated state. Each entry in the log of shard 0 holds one such command. */
 export type Command =
   | { readonly kind: "initDeployment"; readonly deploymentId: number; readonly atMs: number }
   /** Proposed for a new host, and whenever a host's address, labels, apps, incarnation or data set changes. */

@@ -24,6 +24,7 @@ interface Sink {
   write(bytes: Uint8Array): Promise<void>;
 }
 
+/** The state machine of shard 0, which holds the masters' replicated state. */
 export class MasterDb {
   #state = new MasterState();
   #view: MasterView | undefined;
@@ -79,8 +80,8 @@ export class MasterDb {
   }
 
   /**
-   * Returns the current record of one shard. This is cheaper than `view()`, after which the next commands have to copy
-   * the table buckets that they change (see table.ts).
+   * Returns the current record of one shard. This is cheaper than `view()`: a view shares the tables' hash buckets, so
+   * the next commands have to copy each bucket that they change (see table.ts).
    */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#state.shards.get(shardId);
@@ -92,7 +93,7 @@ export class MasterDb {
 
   // biome-ignore lint/style/noRestrictedGlobals: the signature is the engine's
   async saveSnapshot(prepared: unknown, sink: Sink, signal: AbortSignal): Promise<void> {
-    // `prepared` is the result of prepareSnapshot, which the engine returns without its type.
+    // `prepared` is the result of prepareSnapshot, which the engine passes back as `unknown`, so the cast is safe.
     for (const chunk of encodeSnapshot(prepared as MasterView)) {
       signal.throwIfAborted();
       await sink.write(chunk);

@@ -7,6 +7,7 @@ import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { readList, writeList } from "./state/records.js";
 
+/** A command of shard 0 that carries out an operator's admin request, such as draining hosts or holding a shard. */
 export type OperatorCommand =
   /** Starts or ends the draining of several hosts atomically: either all of them change, or none does. */
   | {
@@ -17,8 +18,8 @@ export type OperatorCommand =
       readonly atMs: number;
     }
   /**
-   * Declares silent hosts as lost. The masters stop all repairs while a large part of the hosts is silent, and hosts
-   * that are declared lost no longer count towards that part.
+   * Declares silent hosts as lost. The masters stop all repairs while a large part of the hosts is silent. Hosts that
+   * are declared lost no longer count towards that part, so this command can let repairs resume.
    */
   | {
       readonly kind: "acknowledgeLoss";

@@ -17,6 +17,7 @@ export interface ShardToAdopt {
   readonly membership: Membership;
 }
 
+/** A command that finishes the recovery of the masters from a backup. */
 export type RecoveryCommand =
   /**
    * Records shards that hosts report but shard 0 does not know. Known shards are not changed. Shards that are created

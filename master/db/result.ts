@@ -16,10 +16,12 @@ export interface EncodedCommandResult {
   readonly data: Uint8Array;
 }
 
+/** Returns the result of a command that succeeded. */
 export function ok(id = 0): CommandResult {
   return { code: "ok", id, detail: "" };
 }
 
+/** Returns the result of a command that shard 0 refuses, with the reason in `detail`. */
 export function refused(code: ErrorCode, detail: string, id = 0): CommandResult {
   return { code, id, detail };
 }

@@ -3,6 +3,7 @@ import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { readList, writeList } from "./state/records.js";
 
+/** A command that quarantines replicas whose state differs from the majority's, or ends their quarantine. */
 export type ScrubCommand =
   /** Quarantines the replicas: they must not serve requests any more, and are stopped and replaced. */
   | {

@@ -23,6 +23,7 @@ export interface ShardToRecover {
   readonly cci: Index;
 }
 
+/** A command that recovers existing shards, changes a shard's spec, or removes the records of deleted shards. */
 export type ShardLifecycleCommand =
   /**
    * Starts the recovery of all listed shards, or of none if an entry is invalid. The shards' open operations are

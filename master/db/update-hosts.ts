@@ -61,6 +61,7 @@ export function registerHost(state: MasterState, host: HostFacts, atMs: number):
   return ok();
 }
 
+/** Applies `change` to the host's record. It is refused if the host is unknown or removed. */
 export function updateHostRecord(state: MasterState, hostId: HostId, change: Partial<HostRecord>): CommandResult {
   const known = state.hosts.get(hostId);
   if (known === undefined) return refused("DL_ERR_HOST_NOT_FOUND", hostId);

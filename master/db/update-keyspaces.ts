@@ -65,8 +65,8 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
     wasCreatedAuto: c.isAuto === true,
     wanted: c.isAuto ? "auto" : 0,
   } as const;
-  // Setting `growth` makes earlier versions refuse a backup of shard 0. They would otherwise restore this keyspace with
-  // slot ranges of equal size, which may be wrong.
+  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. They cannot
+  // read `growth`, so setting it makes them refuse a backup of shard 0 instead of restoring wrong ranges.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);
@@ -92,7 +92,10 @@ function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): S
   return firstSlot === SLOTS ? ranges : undefined;
 }
 
-/** Assigns the retired shards from which these shards were split, directly or indirectly, to the same keyspace. */
+/**
+ * Assigns the ancestors of these shards to the same keyspace. The ancestors are the retired shards from which these
+ * shards were split, directly or indirectly.
+ */
 function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly ShardId[]): void {
   const family = new Set(shardIds);
   for (const split of [...state.splits.values()].sort((a, b) => b.splitId - a.splitId)) {

@@ -61,8 +61,8 @@ function expecting(step: OperationStep, at: { readonly lineage: number; readonly
 }
 
 /**
- * Returns the shard record with the data set on which each new replica of the operation is first started. A data set
- * that is already recorded for a replica is kept.
+ * Returns a copy of the shard record that also records, for each new replica of the operation, the data set on which
+ * that replica is first started. A data set that is already recorded for a replica is kept.
  */
 function withDataSets(shard: ShardRecord, steps: readonly OperationStep[]): ShardRecord {
   const dataSets = new Map(shard.dataSets);

@@ -50,8 +50,8 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
   }));
   const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
-  // Setting `growth` makes earlier versions refuse a backup of shard 0. They would otherwise restore this keyspace with
-  // slot ranges of equal size, which may be wrong.
+  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. They cannot
+  // read `growth`, so setting it makes them refuse a backup of shard 0 instead of restoring wrong ranges.
   if (isKeyspace)
     state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthSettingsOf(record) });
   return ok(shardIds[0]);
@@ -106,8 +106,8 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (!hasValidIdLength(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
-  // A restored keyspace that takes over the name of the default keyspace becomes the default, even if another keyspace
-  // was the only one for a while. So `lastOnlyKeyspace` must not be overwritten in that case.
+  // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name becomes the default,
+  // even if another keyspace was the only one for a while. So the name must not be overwritten in that case.
   if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });

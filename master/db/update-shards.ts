@@ -2,9 +2,9 @@
  * Applies commands to shard records: create, change the spec, delete, confirm the membership.
  *
  * Invariants: the initial members are written once, by the command that creates the shard, so that two masters can
- * never start a shard with different members (simulator invariant M3). The confirmed membership is never replaced by
- * one with a lower (lineage, config change index) (M6). Replica ids come from one counter, which is always above every
- * id ever reported.
+ * never start a shard with different members (simulator invariant M3). The confirmed membership is never replaced by an
+ * older one, ordered by lineage and then by config change index (M6). Replica ids come from one counter, which is
+ * always above every id ever reported.
  */
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";

@@ -132,8 +132,9 @@ function publish(state: MasterState, split: SplitRecord, atMs: number): CommandR
 }
 
 /**
- * Marks a published split as done, or an aborted split as undone. Even a published split may have no open operation any
- * more, because the operation may have been ended so that the parent can be repaired.
+ * Marks a published split as done, or an aborted split as undone. The operation of an aborted split has ended already.
+ * The operation of a published split may have ended too: a shard has only one open operation, so it may have been ended
+ * to let the parent be repaired.
  */
 function end(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
   const { shardId, splitId, stage, children } = split;

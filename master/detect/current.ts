@@ -7,11 +7,13 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { HostReport, LeaderClaim, ReplicaObservation, ReportView } from "./report-store.js";
 import type { DetectorView } from "./types.js";
 
+/** What `CurrentReports` reads: the failure detector's view of the hosts, and their stored reports. */
 export interface CurrentReportsSource {
   readonly detector: Pick<DetectorView, "hosts">;
   readonly reports: ReportView;
 }
 
+/** A view of the stored host reports that leaves out those that are overdue or not trusted. */
 export class CurrentReports {
   readonly #observed: CurrentReportsSource;
 

@@ -2,9 +2,9 @@
  * The time on which all hosts agree: the median of their machines' clocks (shared/clock-votes.ts). A host or master
  * with a wrong clock does not matter, as long as most machines have a correct one.
  *
- * Invariant: the time starts at, and jumps forward to, only a value that the clocks of most machines have reached.
- * Machines with members of shards count towards the total even while they are silent. So after a power cut, the clock
- * of the first machine to start is never trusted on its own, however long the other machines take.
+ * Invariant: the time starts only at a value that the clocks of most machines have reached, and jumps forward only to
+ * such a value. Machines with members of shards count towards the total even while they are silent. So after a power
+ * cut, the clock of the first machine to start is never trusted on its own, however long the other machines take.
  *
  * A faulty time server makes all clocks jump together. Following a forward jump cannot be undone, because the time of a
  * shard never goes back. So after a large jump (a "step"), the time keeps advancing with the monotonic clock, and
@@ -26,8 +26,8 @@ const FORGET_MS = 60_000;
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
 /**
- * Clock jumps up to this size are followed immediately. A delayed report looks like such a jump, and the ids of calls
- * tolerate it.
+ * Clock jumps up to this size are followed immediately. A delayed report looks like such a jump. The ids of calls
+ * depend on the time, but tolerate a jump of this size.
  */
 const STEP_MS = 10_000;
 /** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
@@ -71,6 +71,7 @@ export interface DeploymentClockOptions {
   readonly isAlone?: boolean | undefined;
 }
 
+/** Derives the time on which all hosts agree from the clocks of their machines. */
 export class DeploymentClock {
   readonly #clocks = new Map<HostId, Clock>();
   readonly #members: () => readonly Member[];
@@ -135,10 +136,11 @@ export class DeploymentClock {
       medianClockRange([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
     const range = count(({ machineOffsetMs }) => machineOffsetMs);
     const agreedMs = agreedOf(clocks);
-    // Adopt the time that the hosts already use, at the start and after a long pause in which another master may have
-    // led.
+    // Adopt the time that the hosts already use. This is needed at the start, and after a long pause, in which another
+    // master may have led.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      // Machines that never reported to the previous leader may outvote the time that it distributed.
+      // The previous leader may have chosen that time without hearing from some machines. Those machines now vote with
+      // their own clocks, and may outvote it.
       this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
       this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;

@@ -52,6 +52,7 @@ interface ActiveHost {
   readonly isSilent: boolean;
 }
 
+/** Decides from the hosts' reports which hosts are alive, and whether this master may act. */
 export class FailureDetector {
   readonly #timing: DetectTiming;
   readonly #clock: EffectiveClock;
@@ -72,7 +73,7 @@ export class FailureDetector {
   #leadSinceMs = 0;
   #warm = false;
   #coverage = NO_COVERAGE;
-  /** Hosts that have reported during the warm-up of this leadership. */
+  /** Hosts that have reported during this leader's warm-up, which is its initial wait for reports. */
   readonly #reported = new Set<HostId>();
   #outageLevel: "none" | "brake" | "observe" = "none";
   /** The silent hosts that count towards a large outage, because they are still expected to report. */
@@ -107,8 +108,8 @@ export class FailureDetector {
       tracked.setMaintenance(host.maintenance, this.#clock.nowMs);
       tracked.registered = host;
     }
-    // An operator has given up on some silent hosts. End the outage, so that the next tick decides again from the
-    // remaining silent hosts.
+    // An operator has given up on some silent hosts, so they no longer count towards a large outage, which suspends
+    // repairs. End the outage, so that the next tick decides again from the remaining silent hosts.
     if (newlyLost) this.#outage.end();
     for (const tracked of this.#hosts.values()) {
       if (!seen.has(tracked.hostId)) tracked.registered = undefined;
@@ -117,7 +118,8 @@ export class FailureDetector {
 
   /**
    * Tells the detector which hosts are in maintenance. A master that does not lead calls this instead of `setHosts`.
-   * Otherwise, once it leads, it would count the restarts during a maintenance as failures.
+   * Without it, that master would record a host's restarts during a maintenance as failures, and hold them against the
+   * host once it leads.
    */
   setMaintenances(hosts: Iterable<RegisteredHost>): void {
     for (const { hostId, maintenance } of hosts)
@@ -125,8 +127,9 @@ export class FailureDetector {
   }
 
   /**
-   * Records how many shards have a known leader in current reports. A new leading master ends its warm-up only when
-   * most shards have one, in addition to most hosts having reported.
+   * Records how many shards have a known leader in current reports. A new leading master first waits for reports (its
+   * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when most hosts have reported and most shards have
+   * a known leader.
    *
    * `knowsHosts` is true if the registry contains every host that may have a replica, so that the warm-up may end
    * before `warmUpMs` has passed. It is false for masters that were restored from a backup.
@@ -188,8 +191,9 @@ export class FailureDetector {
   }
 
   /**
-   * Returns for how long this master has received reports from at most one machine. If the deployment has only one
-   * machine, it returns for how long no report has arrived. Hosts that are not expected to report do not count.
+   * Returns how long it has been since this master heard from a second machine, besides the machine that reported last.
+   * If the deployment has only one machine, it returns for how long no report has arrived. Hosts that are not expected
+   * to report do not count.
    */
   aloneMs(): number {
     let [latest, second] = [NO_MACHINE, NO_MACHINE];
@@ -209,7 +213,7 @@ export class FailureDetector {
     return this.#hosts.get(hostId)?.registered?.removed === true;
   }
 
-  /** Must be called when this master's connection to the bus is lost or restored. */
+  /** Must be called when this master's connection to NATS is lost or restored. */
   onLink(connected: boolean, nowMs: number): void {
     this.#advance(nowMs);
     if (connected === this.#linked) return;
@@ -219,7 +223,7 @@ export class FailureDetector {
     this.#listen(nowMs);
   }
 
-  /** Must be called when a probe message that this master sent to itself over the bus has come back. */
+  /** Must be called when a probe message that this master sent to itself over NATS has come back. */
   onProbe(nowMs: number): void {
     this.#advance(nowMs);
     this.#probeMs = nowMs;
@@ -239,7 +243,10 @@ export class FailureDetector {
     return this.#clock.gaps;
   }
 
-  /** True while this master can receive reports: it is connected to the bus, and its probe messages come back. */
+  /**
+   * True while this master can receive reports: it is connected to NATS, and the probe messages that it sends to itself
+   * come back.
+   */
   get hears(): boolean {
     return this.#clock.running;
   }
@@ -259,8 +266,8 @@ export class FailureDetector {
       this.#outage.end();
       this.#zones.reset();
       for (const host of this.#hosts.values()) host.apiProbe = undefined;
-      // A report may have been missed while the effective clock was interrupted. So restart the timeout of each host
-      // that has not reported since the last interruption.
+      // The effective clock is interrupted whenever this master cannot receive reports, and a report may have been
+      // missed then. So restart the timeout of each host that has not reported since the last interruption.
       for (const host of this.#hosts.values()) {
         if (!host.heard || host.gaps !== this.#clock.gaps) this.#restartTtl(host);
       }
@@ -431,9 +438,9 @@ export class FailureDetector {
   }
 
   /**
-   * True if the warm-up has no report left to wait for. A silent host makes this false even if its silence is expected,
-   * as in a maintenance. The exception is a host without members that has been silent for a long time, or from whose
-   * address another host now reports.
+   * True if the warm-up (a new leader's wait for reports) has no report left to wait for. A silent host makes this
+   * false even if its silence is expected, as in a maintenance. The exception is a host without members: it is not
+   * waited for if it has been silent for a long time, or if another host now reports from its address.
    */
   #haveAllReported(taken: ReadonlySet<string>): boolean {
     for (const host of this.#hosts.values()) {
@@ -455,9 +462,9 @@ export class FailureDetector {
 
   #liveness(host: TrackedHost): Liveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
-    // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down. There is no such
-    // exception when many hosts keep crashing for a common cause (failing.ts): those hosts keep coming back, so a host
-    // that stays silent for `downMs` is dead.
+    // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down. The masters also
+    // wait when many hosts keep crashing for a common cause (failing.ts), but that needs no such exception. Those hosts
+    // keep coming back, so a host that stays silent for `downMs` is dead.
     return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
   }
 
@@ -503,15 +510,16 @@ export class FailureDetector {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
       const { registered } = host;
-      // A master that does not lead knows no registrations. It must still detect isolation, so that it ignores what an
-      // isolated host reports about others.
+      // On a master that does not lead, `registered` is undefined for every host. That master must still find the
+      // isolated hosts, so that it ignores what they report about others.
       const isMember = registered === undefined ? !this.#leading : !registered.removed;
       if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);
     }
     const { isolated, reached, unreached } = analyzePeerConnectivity(this.#connectionAttempts(hosts));
     this.#unreached = unreached;
-    // An isolated host stays isolated until a peer reaches it. That no peer is trying to connect proves nothing.
+    // An isolated host stays isolated until a peer reaches it. Failures also disappear when no peer is trying to
+    // connect, so their absence proves nothing.
     for (const host of hosts.values()) {
       const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
       host.setIsolation(why, this.#clock.nowMs);
@@ -534,8 +542,8 @@ export class FailureDetector {
   }
 
   /**
-   * True if the hosts have been reporting for so long that their connection failures cannot date from an earlier outage
-   * or start.
+   * True if all these hosts have been reporting steadily for `reachMs`. Their connection failures then cannot be left
+   * over from an earlier outage or start.
    */
   #isSteady(...hosts: readonly TrackedHost[]): boolean {
     return hosts.every((host) => this.#clock.nowMs - host.steadySinceMs >= this.#timing.reachMs);

@@ -2,7 +2,7 @@
  * Judges hosts by their crashes and outages (failure-history.ts). A host that keeps crashing, freezing or losing its
  * links is failing: it gets no leaders, and its replicas are replaced.
  *
- * Invariants: silence on the bus is not a failure, and neither is an announced stop or a maintenance. While many hosts
+ * Invariants: silence on NATS is not a failure, and neither is an announced stop or a maintenance. While many hosts
  * fail in the same way, the cause is a release, a command or the network, and moving replicas would only spread it.
  * Then no host is marked as failing, and afterwards each starts with a clean record.
  */
@@ -18,19 +18,22 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
   const fromMs = Math.max(nowMs - peer.silentMs, target.expectedFromMs);
   if (target.stopping || target.inMaintenance || fromMs >= nowMs) return;
   const hasReported = target.reportedMs - fromMs > peer.silentMs / 2;
-  // The host has reported during this silence, and accepts connections. So only its replica does not run.
+  // The target has reported to the masters during this silence, and accepts connections. So the target host is working,
+  // and only its replica is not running.
   if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(reporter.hostId, nowMs);
-  // Once a host's replicas have left, no leader notices that its link is still broken, but the host still cannot reach
-  // others. So while it is avoided, its complaints about healthy hosts are ignored.
+  // An avoided reporter (one that gets no replicas because of its failures) may still have a broken link. Once its
+  // replicas have left, no leader notices that, but the reporter still cannot reach others. So its complaints about
+  // healthy hosts are ignored.
   if (hasReported && reporter.isAvoided(nowMs) && !target.isAvoided(nowMs) && target.isolation === "") return;
   if (!isWorse(reporter, target, nowMs)) target.failureHistory.recordUnreachable(fromMs, nowMs, target.reportedMs);
 }
 
 /**
- * True if the reporter, and not the target, is to blame. The two ends of a broken link cannot reach each other. The end
- * that more hosts cannot reach is at fault. A tie always goes to the same end, so that one broken link costs only one
- * host. A host that is known to be cut off complains about everybody, even if nobody complains about it.
+ * True if the reporter, and not the target, is to blame. When a link is broken, each end reports the other as
+ * unreachable. The end that more hosts report as unreachable is at fault. A tie always goes to the same end, so that
+ * one broken link costs only one host. A reporter that is known to be cut off is to blame even if nobody complains
+ * about it, because such a host complains about everybody.
  */
 function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boolean {
   const isSuspect = (host: TrackedHost): boolean => host.fails(nowMs) || host.isolation !== "";
@@ -52,7 +55,8 @@ export function updateFailingHosts(
   );
   if (troubled.length === 0) return [];
   const members = troubled.filter(({ registered }) => registered?.removed !== true);
-  // A host that dies can be marked as isolated just before it is found silent. It is dead then, and not cut off.
+  // A host that dies can be marked as isolated just before it is found silent. It is dead then, so a host counts as cut
+  // off only while it still reports.
   const unsteady = members.filter(
     (host) => host.failureHistory.isUnsteady(nowMs) || (host.isCutOff(nowMs) && isStillReporting(host)),
   );
@@ -60,12 +64,12 @@ export function updateFailingHosts(
     for (const host of unsteady) host.excuse(nowMs);
     return unsteady.map(({ hostId }) => hostId);
   }
-  // The hosts of a bad release do not all crash at the same time. Those that have crashed once may be about to crash
-  // again.
+  // The hosts of a bad release do not all crash at the same time. So if many hosts have crashed recently, even once,
+  // mark no host as failing: they may be about to crash again.
   const crashed = members.filter(({ failureHistory }) => nowMs - failureHistory.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
-  // The complaints of an isolated host were recorded before its isolation was known. They alone must not mark a host as
-  // failing.
+  // An isolated host reports healthy peers as unreachable, and these complaints were recorded before its isolation was
+  // known. They alone must not mark a peer as failing.
   const isolated = new Set(troubled.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
   for (const host of troubled.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
     const reportedBy = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.reportedBy(nowMs);

@@ -8,8 +8,8 @@ import type { DetectTiming } from "./timing.js";
 /** This many crashes within `failureWindowMs` count as a crash loop. */
 const CRASHES_MIN = 3;
 /**
- * To count as failing because of repeated outages, a host must have been unreachable for this fraction of `downMs` in
- * addition to its longest outage. A single outage must not mark a host as failing.
+ * A single outage must not mark a host as failing. So to count as failing because of repeated outages, a host's outages
+ * other than its longest must add up to this fraction of `downMs`.
  */
 const REPEATED_PART = 1 / 4;
 /** The maximum number of crashes, and of outages, that are kept. This many are enough to mark a host as failing. */
@@ -24,7 +24,10 @@ interface Crash {
 interface Absence {
   readonly fromMs: number;
   toMs: number;
-  /** How much of the outage the host kept reporting for, which means that it ran but was cut off from its peers. */
+  /**
+   * The time during the outage in which the host kept reporting to the masters. In that time it ran, but was cut off
+   * from its peers.
+   */
   reportingMs: number;
 }
 
@@ -35,6 +38,7 @@ export interface FailureSummary {
   readonly missedMs: number;
 }
 
+/** The recent crashes and outages of one host, from which the detector decides whether the host is failing. */
 export class FailureHistory {
   readonly #timing: DetectTiming;
   #crashes: Crash[] = [];

@@ -11,8 +11,8 @@ export interface HostStateTraits {
    */
   readonly isServing: boolean;
   /**
-   * A host with members in this state does not delay balancing or automatic splits: its replicas take part in their
-   * shards, or an operator keeps it out of use on purpose.
+   * A host that has members and is in this state does not delay balancing or automatic splits: its replicas take part
+   * in their shards, or an operator keeps it out of use on purpose.
    */
   readonly allowsBalancing: boolean;
   /** The state normally ends within seconds, so a placement waits for the host instead of giving up. */

@@ -27,6 +27,10 @@ interface Judgement {
 
 const ACCEPTED: Judgement = { verdict: "accepted", why: "" };
 
+/**
+ * The failure detector's state for one host. Times are on the effective clock, which advances only while this master
+ * can receive reports.
+ */
 export class TrackedHost {
   readonly hostId: HostId;
   registered: RegisteredHost | undefined;
@@ -36,7 +40,10 @@ export class TrackedHost {
   baseMs: number;
   /** True if a report arrived since `baseMs` was set. A restarted timeout alone is not a sign of life. */
   heard = false;
-  /** The value of `EffectiveClock.gaps` at `baseMs`. If it has changed since, a report may have been missed. */
+  /**
+   * The value of `EffectiveClock.gaps` at `baseMs`. It counts the interruptions in which this master could not receive
+   * reports. If it has changed since, a report may have been missed.
+   */
   gaps: number;
   /**
    * Keeps a host Down until it reports again. This is needed because leaders stop reporting the host as unreachable
@@ -94,8 +101,9 @@ export class TrackedHost {
   /** How many times in a row the host was Down or failing, so that its replicas were replaced. */
   #failures = 0;
   /**
-   * Determines for how long the host is avoided as a target for replicas, and grows with `#failures`. The host is
-   * avoided once this reaches 2: when it is Down for the second time, or immediately if it is marked as failing.
+   * A level that grows with `#failures`. From level 2 on, the host is avoided as a target for replicas, and the higher
+   * the level, the longer. The host reaches level 2 when it is Down for the second time, or immediately if it is marked
+   * as failing.
    */
   #penalty = 0;
   #failsUntilMs = -1;
@@ -103,7 +111,10 @@ export class TrackedHost {
   #isolatedSinceMs = 0;
   #flaps: number[] = [];
   #sequence = 0;
-  /** Nonce of the previous start, and the highest durable log sequence that any start on this data set reported. */
+  /**
+   * The nonce (random id) of the host's previous start, and the highest durable log sequence that any start on this
+   * data set reported.
+   */
   #earlierNonce = "";
   #durableSequence = 0;
 
@@ -142,9 +153,9 @@ export class TrackedHost {
     if (this.dataSetId === undefined || this.incarnation === undefined) return ACCEPTED;
     if (this.dataSetId !== info.dataSetId) {
       if (known?.dataSetId !== info.dataSetId) return ACCEPTED;
-      // The report has the registered data set, but this master last heard another one. Either that other data set is
-      // newer and not registered yet, so this report is from the old disk. Or it is older, and another master
-      // registered the report's data set while this master was away.
+      // The report has the registered data set A, but this master last heard data set B. If B is newer and not
+      // registered yet, this report is from the old disk, and is stale. If B is older, another master registered A
+      // while this master was away, and the report is valid.
       const overtaken = known.pastDataSets.includes(this.dataSetId);
       return overtaken ? ACCEPTED : stale(`data set ${this.dataSetId} was heard since`);
     }
@@ -244,8 +255,8 @@ export class TrackedHost {
   }
 
   /**
-   * True if the host has been isolated from its peers for `downMs`. This check is needed because no leader may ever
-   * report the host as unreachable if its link works in one direction.
+   * True if the host has been isolated from its peers for `downMs`. This check is needed because, if the host's link
+   * works in one direction, it is possible that no leader ever reports the host as unreachable.
    */
   isCutOff(nowMs: number): boolean {
     return this.#isolation !== "" && !this.inMaintenance && nowMs - this.#isolatedSinceMs >= this.#timing.downMs;

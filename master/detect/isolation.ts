@@ -20,10 +20,11 @@ export interface PeerConnectionAttempt {
   readonly why: string;
 }
 
+/** Which hosts can be reached by other hosts, as derived from all reported connection attempts. */
 export interface PeerConnectivity {
   /** Isolated hosts with the reason. */
   readonly isolated: ReadonlyMap<HostId, string>;
-  /** Hosts whose outgoing connection attempts, or whose incoming ones, have all been unsuccessful so far. */
+  /** Hosts for which all outgoing connection attempts have been unsuccessful so far, or all incoming ones. */
   readonly unreached: ReadonlySet<HostId>;
   /** Hosts that at least one peer can reach. */
   readonly reached: ReadonlySet<HostId>;
@@ -68,7 +69,8 @@ function isolatedHosts(attempts: readonly PeerConnectionAttempt[]): ReadonlyMap<
   const isolated = new Set<HostId>();
   const tally = (hostId: HostId): Tally => tallyOf(hostId, byHost.get(hostId) ?? [], isolated);
   const most = Math.max(...[...byHost.keys()].map((hostId) => failuresOf(tally(hostId))));
-  // Excluding an isolated host only reduces the failures of others, so one pass per number of failures is enough.
+  // Excluding an isolated host only reduces the failures of others, so it is enough to visit each failure count once,
+  // from the highest down.
   for (let failures = most; failures > 0; failures--) {
     const hosts = [...byHost.keys()].filter(
       (hostId) => !isolated.has(hostId) && failuresOf(tally(hostId)) === failures,

@@ -9,7 +9,8 @@ const STEP_MS = 30_000;
 const STEPS = 120;
 
 /**
- * Each curve has one value per `stepMs`, oldest first. Null if the host did not report, or does not measure the value.
+ * One host's load over time. Each curve has one value per `stepMs`, oldest first. Null if the host did not report, or
+ * does not measure the value.
  */
 export interface LoadCurves {
   readonly stepMs: number;
@@ -72,6 +73,7 @@ interface HostRings extends Readonly<Record<Field, Ring>> {
   lastStep: number;
 }
 
+/** Keeps the load of every host during the last hour, for the dashboard's charts. */
 export class LoadHistory {
   readonly #hosts = new Map<HostId, HostRings>();
   #lastStep = 0;

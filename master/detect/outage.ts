@@ -13,8 +13,8 @@ import type { DetectTiming } from "./timing.js";
 /** The input of the outage rules. Both numbers count machines, not hosts (see MachineTally). */
 export interface OutageCounts {
   /**
-   * The registered hosts that are expected to report. This excludes hosts that are removed or in maintenance, and
-   * silent hosts that have no members, became silent long before, or are acknowledged as lost.
+   * The registered hosts that are expected to report. This excludes hosts that are removed or in maintenance. It also
+   * excludes a silent host if it has no members, became silent long before, or is acknowledged as lost.
    */
   readonly hosts: number;
   /** How many of these hosts are silent (Disconnected or Down). */
@@ -32,8 +32,8 @@ const OBSERVE_PART_OF_MANY = 1 / 3;
 const BACK_PART = 0.9;
 
 /**
- * True if so many machines are affected (`silent`) that they probably share a cause: at least half of them, or more
- * than a third of ten or more.
+ * True if so many machines are affected (`silent`) that they probably share a cause: at least half of all machines, or
+ * more than a third if there are ten or more machines.
  */
 export function isWidespreadFailure({ hosts, silent }: OutageCounts): boolean {
   return (
@@ -64,7 +64,8 @@ export class OutageGuard {
     const observe = isWidespreadFailure(counts);
     if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
-      // The total may shrink during the outage, as hosts stop being expected, and new hosts may replace silent ones.
+      // Compare with the smaller of the totals before the outage and now. The total may shrink as hosts stop being
+      // expected, and grow as new hosts replace silent ones.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
       // A host that fails after the others are back is an ordinary failure, which must not wait for an operator.
       const wereBack = this.#backSinceMs !== undefined;

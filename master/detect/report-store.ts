@@ -15,8 +15,8 @@ import { LoadHistory } from "./load-history.js";
 import { StoredReplicas } from "./stored.js";
 
 /**
- * A host's report that one of its replicas leads a shard. If several current reports claim that, the claim with the
- * highest (lineage, term, config change index) wins.
+ * A host's report that one of its replicas leads a shard. If several current reports claim that, the newest claim wins:
+ * they are compared by lineage, then term, then config change index.
  */
 export interface LeaderClaim {
   readonly hostId: HostId;
@@ -37,15 +37,19 @@ export interface ReplicaObservation {
 export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
 
 /**
- * The parts of a host's report that do not match the host's checksums after a delta, and must be requested again: some
- * buckets of shards, or everything.
+ * The parts of a host's stored report that must be requested again, because they do not match the host's checksums
+ * after a delta (a partial report with the changes). Each checksum covers one group of shards, called a bucket. Either
+ * some `buckets` are requested, or everything (`all`).
  */
 export interface ReportChecksumMismatch {
   readonly buckets: readonly number[];
   readonly all: boolean;
 }
 
-/** The highest fencing token, a master's (lineage, term), that a host has seen in a request and obeyed. */
+/**
+ * The highest fencing token that a host has seen in a master's request and obeyed. The token is that master's lineage
+ * and term.
+ */
 export type HighestMasterFence = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
 /** The read-only interface of the ReportStore, for the planner. */
@@ -55,7 +59,10 @@ export interface ReportView {
   readonly leaderChanges: number;
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
-  /** Returns the highest fencing token of each host, including hosts that have only sent deltas and no full report. */
+  /**
+   * Returns the highest fencing token of each host, including hosts that have only sent deltas (partial reports) and no
+   * full report.
+   */
   obeyedFences(): Iterable<HighestMasterFence>;
   all(): IterableIterator<HostReport>;
   /** The latest report of a host. */
@@ -103,6 +110,7 @@ const NO_HOSTS: readonly HostId[] = [];
 const NO_IDS: readonly ReplicaId[] = [];
 const NOTHING = new StoredReplicas();
 
+/** Keeps the last report of every host in memory, indexed by shard. */
 export class ReportStore implements ReportView {
   readonly history = new LoadHistory();
   leaderChanges = 0;
@@ -125,9 +133,9 @@ export class ReportStore implements ReportView {
   readonly #known: (shardId: ShardId) => ShardRecordParts | undefined;
 
   /**
-   * If a leader has not heard from a member for longer than `reportIntervalMs`, its shard counts as changed. `known`
-   * looks up a shard's record in shard 0. It only serves to save memory: where a report equals the record, the store
-   * keeps the record's objects instead of the report's.
+   * If a leader has not heard from a member for longer than `reportIntervalMs`, `takeChanged` reports its shard as
+   * changed. `known` looks up a shard's record in shard 0. It only serves to save memory: where a report equals the
+   * record, the store keeps the record's objects instead of the report's.
    */
   constructor(reportIntervalMs: number, known: (shardId: ShardId) => ShardRecordParts | undefined = () => undefined) {
     this.#heardMs = reportIntervalMs;
@@ -150,7 +158,10 @@ export class ReportStore implements ReportView {
     return changed;
   }
 
-  /** The number of hosts that have sent a full report, and the number from which only deltas have arrived. */
+  /**
+   * The number of hosts that have sent a full report, and the number from which only deltas (partial reports) have
+   * arrived.
+   */
   get counts(): { readonly reported: number; readonly deltaOnlyHosts: number } {
     return { reported: this.#hosts.size, deltaOnlyHosts: this.#deltaOnlyHosts.size };
   }
@@ -220,23 +231,27 @@ export class ReportStore implements ReportView {
     }
   }
 
-  /** True if a delta of this host can be applied, because there is a full report from the same start. */
+  /**
+   * True if a delta (a partial report) of this host can be applied, because a full report from the same start of the
+   * host is stored.
+   */
   takesDelta(info: NodeHostInfo): boolean {
     const before = this.#hosts.get(info.hostId);
     return before !== undefined && before.doubles.length === 0 && isSameStart(info, before.info);
   }
 
   /**
-   * Handles a delta that cannot be applied because no matching full report is stored. Only the highest fencing token (a
-   * master's lineage and term) that the host has obeyed is kept, which is safe because it never decreases.
+   * Handles a delta (a partial report) that cannot be applied because no matching full report is stored. Only the
+   * highest fencing token (a master's lineage and term) that the host has obeyed is kept, which is safe because it
+   * never decreases.
    */
   onDeltaOnlyHost({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
     this.#deltaOnlyHosts.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
   }
 
   /**
-   * Applies an accepted delta from a host for which `takesDelta` is true. If the checksums show that earlier messages
-   * were missed, returns the parts that must be requested again. Otherwise returns undefined.
+   * Applies an accepted delta (a partial report) from a host for which `takesDelta` is true. If the checksums show that
+   * earlier messages were missed, returns the parts that must be requested again. Otherwise returns undefined.
    */
   onDelta(delta: HostDelta): ReportChecksumMismatch | undefined {
     const { info } = delta;
@@ -264,8 +279,8 @@ export class ReportStore implements ReportView {
       if (was?.replicaId !== row.replicaId) touched.add(row.shardId);
       if (row.replicaId > this.#highestReplicaId) this.#highestReplicaId = row.replicaId;
     }
-    // Each checksum covers one bucket of shards. If the delta contains all entries of a bucket and the checksum still
-    // does not match, the other stored entries of that bucket are outdated.
+    // Each checksum covers one bucket (group) of shards, and the delta contains all entries of the buckets in
+    // `delta.buckets`. If such a checksum still does not match, the stored entries that the delta lacks are outdated.
     const wrong = entry.sums.differing(delta.sums).filter((bucket) => delta.buckets.includes(bucket));
     if (wrong.length > 0) {
       const given = new Set(info.clusterInfo.map((row) => row.shardId));
@@ -404,7 +419,10 @@ export class ReportStore implements ReportView {
   }
 }
 
-/** Returns the list with the host appended. A spread would reserve memory for 16 more hosts, and `concat` is slow. */
+/**
+ * Returns the list with the host appended. It uses `toSpliced`, because a spread would reserve memory for 16 more
+ * hosts, and `concat` is slow.
+ */
 function withHost(hosts: readonly HostId[], hostId: HostId): HostId[] {
   return hosts.toSpliced(hosts.length, 0, hostId);
 }

@@ -7,6 +7,7 @@ import type { PeerContact } from "../../shared/types/control.js";
 /** The number of reports in one measurement period, which is three minutes with the default `downAfter`. */
 const PERIOD_REPORTS = 60;
 
+/** The measured round-trip time of the link between two hosts, and the state of the current measurement period. */
 export interface RoundTrip {
   /** The shortest round trip since the last complete period began; 0 during the first period. */
   readonly roundTripMicros: number;

@@ -6,6 +6,7 @@ import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 
 const NO_IDS: readonly ReplicaId[] = [];
 
+/** The ids of the replicas whose data one host stores, by shard, whether or not they run. */
 export class StoredReplicas {
   readonly #ids = new Map<ShardId, ReplicaId | readonly ReplicaId[]>();
 

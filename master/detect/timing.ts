@@ -16,17 +16,17 @@ export interface DetectTiming extends ControlTiming {
   /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
-   * A longer stall of the event loop is excluded from the effective clock (clock.ts). The detector's `tick` must be
-   * called at least twice within this time.
+   * A stall of the event loop that is longer than this is excluded from the effective clock (clock.ts), so it does not
+   * count as silence of hosts. The detector's `tick` must be called at least twice within this time.
    */
   readonly loopLagMs: number;
   /**
-   * A master checks its connection by sending probe messages to itself over the bus. If none comes back within this
-   * time, the master assumes that it receives no messages at all.
+   * A master checks its connection by sending probe messages to itself over NATS. If none comes back within this time,
+   * the master assumes that it receives no messages at all.
    */
   readonly probeTimeoutMs: number;
   /**
-   * If the bus connection was interrupted for longer than this, the master makes no changes for `reconnectQuietMs`
+   * If the NATS connection was interrupted for longer than this, the master makes no changes for `reconnectQuietMs`
    * afterwards, because the hosts reconnect at different moments.
    */
   readonly linkGapMs: number;

@@ -52,6 +52,10 @@ export type ApiProbe =
       readonly replicas: ReadonlyMap<ShardId, RunningReplica>;
     };
 
+/**
+ * What the failure detector knows about one host. "Effective" times are on a clock that advances only while this master
+ * can receive reports (clock.ts).
+ */
 export interface HostView {
   readonly hostId: HostId;
   readonly state: HostState;
@@ -59,13 +63,14 @@ export interface HostView {
   /** True if the last report is younger than `suspectMs`, so that its content counts as current. */
   readonly fresh: boolean;
   /**
-   * True if the host has no fresh report, but is not known to be silent either. It was reporting, and this master has
-   * been listening for less than `disconnectedMs` since that report, or since the master's own connection came back.
+   * True if the host has no fresh report, but is not known to be silent either. The host was reporting, and this master
+   * has been listening for less than `disconnectedMs` since then. That time counts from the host's last report, or from
+   * when the master's own connection came back.
    */
   readonly unheard: boolean;
   /**
-   * True if the host has been silent for longer than `outageWindowMs`, and reached that point outside of a large
-   * outage. It stays true until the host reports again.
+   * True if the host has been silent for longer than `outageWindowMs`. It is not set during a large outage, in which
+   * many hosts are silent together. It stays true until the host reports again.
    */
   readonly longSilent: boolean;
   /**
@@ -123,7 +128,10 @@ export interface HostView {
  */
 export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observer";
 
-/** Why the masters stop or limit their changes. The planner shows these among its waits (master/plan/waits.ts). */
+/**
+ * Why the masters stop or limit their changes. The planner shows these among the things that it waits for
+ * (master/plan/waits.ts).
+ */
 export type ModeReason =
   | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }
   | { readonly kind: "deaf"; readonly cause: "link" | "probes" }
@@ -135,13 +143,17 @@ export type ModeReason =
   | { readonly kind: "failingAlike"; readonly hostIds: readonly HostId[] }
   | { readonly kind: "zoneDown"; readonly zone: string; readonly leftMs: number };
 
+/** The result of failure detection: the state of every host, and how far this master may act. */
 export interface DetectorView {
-  /** Current time on the effective clock; the planner's `nowMs`. */
+  /**
+   * Current time on the effective clock, which advances only while this master can receive reports. It is the planner's
+   * `nowMs`.
+   */
   readonly effectiveMs: number;
   readonly mode: DetectorMode;
   /** Why the mode is not "normal", and which failed zones the masters are waiting for. */
   readonly reasons: readonly ModeReason[];
-  /** This master leads, and its connection to the bus works. */
+  /** This master leads, and its connection to NATS works. */
   readonly connected: boolean;
   /** This master has led for less than `warmUpMs`. Hosts that start together with it may not be registered yet. */
   readonly isNew: boolean;

@@ -17,9 +17,13 @@ export interface LeaderTransfer {
   readonly replicaId: ReplicaId;
 }
 
-/** Asks a host to transfer leaderships. Must settle within `ASK_MS`. Rejects if a transfer has failed. */
+/**
+ * A function that asks a host to transfer leaderships. It must settle within `ASK_MS`. Rejects if a transfer has
+ * failed.
+ */
 export type TransferLeaders = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
 
+/** Sends planned leader transfers to the API port of hosts that do not receive requests over NATS. */
 export class ApiLeaderTransfers {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #transfer: TransferLeaders;
@@ -59,6 +63,7 @@ export class ApiLeaderTransfers {
   }
 }
 
+/** Returns a function that requests leader transfers by calling the host's API port. */
 export function transferOverApi(access: ClientAccess): TransferLeaders {
   return async ({ apiAddress }, transfers) => {
     const client = new HostClient(apiAddress, access);

@@ -24,8 +24,10 @@ const SHARDS_WAIT_MS = 600_000;
 /** If the recorded `doneUntilMs` is further in the future than this, it came from a wrong clock and is reset. */
 const CLOCKS_DIFFER_MS = 300_000;
 
+/** The options of the scheduled backups, with the cron expression that says when they are due. */
 export type ScheduledBackup = BackupOptions & { readonly expression: string };
 
+/** Starts the scheduled backups on the leading master, and makes up for missed ones. */
 export class BackupSchedule {
   readonly #env: Env;
   readonly #master: Master;
@@ -130,9 +132,10 @@ export class BackupSchedule {
   }
 
   /**
-   * True if a missed backup may be made now. That is not allowed after an unconfirmed rebuild of shard 0: the masters
-   * may not know all shards yet, and retention could remove the backup that is being restored. Otherwise the backup
-   * waits until every shard has a leader, for at most `SHARDS_WAIT_MS`.
+   * True if a missed backup may be made now. That is not allowed after shard 0 was rebuilt from a backup, until an
+   * operator has confirmed the result. The masters may not know all shards yet. Also, a new backup makes retention
+   * delete old ones, which could include the backup that is being restored. In all other cases the backup waits until
+   * every shard has a leader, for at most `SHARDS_WAIT_MS`.
    */
   #canMakeUp({ db, reports, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;

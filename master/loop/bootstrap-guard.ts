@@ -39,10 +39,14 @@ interface Fence {
   readonly term: number;
 }
 
-/** Masters and hosts that are connected to the bus answer within this time. */
+/** Masters and hosts that are connected to NATS answer within this time. */
 const ANSWER_MS = 1_000;
 const ROLL_CALL = new Uint8Array(0);
 
+/**
+ * Keeps these masters from acting while there are signs that the deployment has another set of masters, or while a
+ * rebuilt shard 0 is unconfirmed.
+ */
 export class BootstrapGuard {
   readonly #options: BootstrapGuardOptions;
   #reply: BusSubscription | undefined;

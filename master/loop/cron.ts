@@ -26,8 +26,8 @@ export function checkCronExpression(name: string, expression: string): void {
 }
 
 /**
- * In cron(5), if both day of month and day of week are given, one match is enough. node-cron requires both, so such an
- * expression is split into two.
+ * Splits an expression that gives both a day of month and a day of week into two expressions, one for each field. In
+ * cron(5) it is enough that one of the two fields matches, but node-cron requires both to match.
  */
 export function splitCronExpression(expression: string): readonly string[] {
   const fields = expression.trim().split(/\s+/);

@@ -1,8 +1,8 @@
 /**
  * Transfers the leadership to the next master if the leading master is cut off from the hosts. A leader that receives
- * no reports repairs nothing, and a leader whose link keeps failing restarts every timeout, but Raft would let either
- * lead forever. If no master receives reports, the leadership rotates slowly, which costs nothing because no master
- * could act.
+ * no reports repairs nothing. Neither does a leader whose link keeps failing, because it restarts every host's timeout.
+ * But Raft would let either lead forever. If no master receives reports, the leadership rotates slowly, which costs
+ * nothing because no master could act.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -21,8 +21,8 @@ export class CutOffLeaderHandover {
   readonly #options: CutOffLeaderHandoverOptions;
   #deafAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * The last time at which this master was not the leader, or had been receiving reports without interruption for long
-   * enough to detect a dead host.
+   * The last time at which there was no reason to hand over the leadership. Either this master was not the leader, or
+   * it had been receiving reports without interruption for long enough to detect a dead host.
    */
   #usefulAtMs: number;
 

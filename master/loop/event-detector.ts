@@ -18,6 +18,7 @@ const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severit
  */
 const SHARDS_MAX = 32;
 
+/** Compares consecutive cycles of the leading master, and turns the changes into events for the event log. */
 export class EventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
@@ -102,10 +103,10 @@ export class EventDetector {
   }
 
   /**
-   * Returns commands that record hosts as lost if they have been silent for a long time. Restarted masters do not know
-   * how long a host has been silent, and after a power cut they would wait for it in vain. Each outage is recorded only
-   * once, so that an operator can undo the record. Hosts without members are skipped, because the masters never wait
-   * for them.
+   * Returns commands that record hosts as lost if they have been silent for a long time. The record is needed because
+   * restarted masters do not know how long a host has been silent: after a power cut they would wait for it in vain.
+   * Each outage is recorded only once, so that an operator can undo the record. Hosts without members are skipped,
+   * because the masters never wait for them.
    */
   #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
     if (!detector.mayPlan || observeOnly !== "") return [];

@@ -51,7 +51,10 @@ export interface IngestOptions {
   /** Returns one page of the registry, which tells hosts and clients which replica is on which host. */
   readonly registry: (afterShardId: ShardId) => RegistryView;
   readonly clock: DeploymentClock;
-  /** Silence after which a host is Down. Every reply carries it, and hosts derive their report interval from it. */
+  /**
+   * Silence after which a host is Down. Every reply to a report carries it, and hosts derive their report interval from
+   * it.
+   */
   readonly downAfterMs: number;
   /**
    * Returns `MasterView.snapshotRate`: each host's bandwidth for snapshot transfers in bytes per second, or 0 for the
@@ -80,14 +83,14 @@ interface Heard {
   readonly pull: ReportChecksumMismatch | undefined;
 }
 
-/** Receives and processes the messages that hosts and clients send to the masters over the bus. */
+/** Receives and processes the messages that hosts and clients send to the masters over NATS. */
 export class Ingest {
   readonly #options: IngestOptions;
   #subscriptions: BusSubscription[] = [];
   #malformed = 0;
   /** Hosts that were asked for missing data, with the time of the request. */
   readonly #pulls = new Map<HostId, number>();
-  /** Hosts whose deltas do not match the report store, because earlier data is missing. */
+  /** Hosts whose deltas (partial reports) do not match the report store, because earlier data is missing. */
   readonly #incomplete = new Set<HostId>();
   /**
    * Queue of the reports and deltas that are not processed yet. A host's messages must be processed in the order of
@@ -96,7 +99,10 @@ export class Ingest {
   readonly #waiting: SteppedComputation<void>[] = [];
   /** True if the last report was dropped because too many are waiting. */
   #isBehind = false;
-  /** Time of the last delta that a host of an older version sent before its first full report. */
+  /**
+   * The last time at which a host of an older version sent a delta (a partial report) before this master had its full
+   * report.
+   */
   #olderUnreportedMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: IngestOptions) {
@@ -109,8 +115,8 @@ export class Ingest {
   }
 
   /**
-   * Returns the highest feature level that is safe for hosts from which this master has deltas but no full report. The
-   * level is limited if such a host of an older version was heard in the last `withinMs`.
+   * Returns the highest feature level that is safe for hosts from which this master has deltas (partial reports) but no
+   * full report. The level is limited if such a host of an older version was heard in the last `withinMs`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
     return this.#options.env.now() - this.#olderUnreportedMs < withinMs
@@ -274,8 +280,8 @@ export class Ingest {
 
   /**
    * Returns the error to send to a host in reply to its report, if any. A host that learns of its removal never uses
-   * its directory again. So it is told only when no shard needs it anymore, because until then its replicas count in
-   * their quorums.
+   * its directory again. But its replicas still count in their shards' quorums, so it is told only when no shard needs
+   * it anymore.
    */
   #refusalOf(hostId: HostId, verdict: ReportVerdict): ReportReply["refusal"] {
     const { detector, reports, membersOn } = this.#options;

@@ -52,7 +52,10 @@ export interface LeaderLoopOptions {
   >;
   /** Promotes new masters that have caught up to voters (master-members.ts). */
   readonly promoteMasters: () => Promise<void>;
-  /** Raises the feature level when all masters support a higher one, at most to `hostsLevel` (feature-level.ts). */
+  /**
+   * Raises the feature level when all masters support a higher one. It goes at most to `hostsLevel`, the highest level
+   * that the hosts allow (feature-level.ts).
+   */
   readonly raiseFeatureLevel: (hostsLevel: number) => Promise<void>;
   /** True while this master is making a backup; see `PlanView.isBackingUp`. Default: always false. */
   readonly isBackingUp?: () => boolean;
@@ -91,6 +94,10 @@ const REST_WHILE_ADVANCING = 1;
 const FOUNDING_MS = 100;
 const COMMITS_AT_ONCE = 256;
 
+/**
+ * The control loop of the leading master. Each cycle observes, plans, sends requests to hosts, and records the changes
+ * in shard 0.
+ */
 export class LeaderLoop {
   readonly #options: LeaderLoopOptions;
   readonly #leadershipProof: LeadershipProof;
@@ -143,7 +150,7 @@ export class LeaderLoop {
     return this.#plan;
   }
 
-  /** True while this leader reads the first reports of a large deployment, and plans no shard. */
+  /** True while this leader reads the first reports of a large deployment, and plans nothing for shards yet. */
   get isReadingReports(): boolean {
     return this.#intake.isOn;
   }
@@ -174,8 +181,8 @@ export class LeaderLoop {
   }
 
   /**
-   * Passes the answer of the operator's planner module to all later cycles as `PlanView.planner`, until this leadership
-   * ends.
+   * Stores the answer of the operator's custom planner module, which chooses placements for shards. All later cycles
+   * get it as `PlanView.planner`, until this leadership ends.
    */
   setPlannerAnswer(answer: PlannerModuleResult): void {
     this.#planner = answer;
@@ -427,8 +434,9 @@ export class LeaderLoop {
   }
 
   /**
-   * Proposes the plan's commands and `news` to shard 0, and returns their number. If shard 0 rejects a command, its
-   * state has changed, and the next cycle takes that into account.
+   * Proposes the plan's commands and `news` to shard 0, and returns their number. `news` are the commands derived from
+   * this cycle's events. If shard 0 rejects a command, the state of shard 0 has changed since planning, and the next
+   * cycle takes that into account.
    */
   async #record(actions: readonly PlannedAction[], news: readonly Command[]): Promise<number> {
     const { store, env } = this.#options;

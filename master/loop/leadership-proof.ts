@@ -23,6 +23,9 @@ export interface LeadershipProofOptions {
 
 const PROOF_INTERVAL_MS = 200;
 
+/**
+ * Tracks whether this master may act as the leader, and confirms the leadership again after the process has stalled.
+ */
 export class LeadershipProof {
   readonly #options: LeadershipProofOptions;
   #timer: TimerHandle | undefined;

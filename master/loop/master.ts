@@ -86,8 +86,8 @@ export interface MasterOptions {
    */
   readonly assumeNew?: boolean | undefined;
   /**
-   * The bus connects this master only with one host in its own process. So the master neither listens for other masters
-   * before it creates the deployment, nor waits for the clocks of other hosts.
+   * True if the message bus connects this master only with one host, which runs in the same process. So the master
+   * neither listens for other masters before it creates the deployment, nor waits for the clocks of other hosts.
    */
   readonly isAlone?: boolean;
   /**
@@ -134,6 +134,7 @@ const REGISTRY_INTERVAL_MS = 2_000;
 const LISTEN_INTERVALS = 3;
 const FAULT_INTERVAL_MS = 500;
 
+/** One running master: its replica of shard 0, its failure detector and its leader loop. */
 export class Master {
   readonly options: MasterOptions;
   readonly store: Store;
@@ -417,7 +418,7 @@ function selfMonitorOf(
   return new MasterSelfMonitor({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
 }
 
-/** Tells the operator, in the log and as an event, what the masters do about a step of the hosts' clocks. */
+/** Tells the operator, in the log and as an event, what the masters do about a jump ("step") of the hosts' clocks. */
 function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs }: ClockJumpEvent): void {
   const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;
   const minutes = CLOCK_JUMP_WAIT_MS / 60_000;

@@ -48,13 +48,16 @@ export class Registry {
   readonly #published = new Map<HostId, HostRecord>();
   #nextHost = 0;
   #afterShardId: ShardId = 0;
-  /** Shards with an open or recent operation, with their record as last published by `news`. */
+  /** Maps each shard with an open or recent operation to its record as `news` last published it. */
   readonly #underWay = new Map<ShardId, ShardRecord | undefined>();
   /** Keyspaces as `news` last saw them; undefined before its first call. */
   #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
   /** The open splits that `news` has published. */
   #splitIds: readonly number[] = [];
-  /** The names of the default keyspace and of the keyspaces being created, as `news` last published them, as JSON. */
+  /**
+   * A JSON string of the keyspace names that `news` last published: the default keyspace, and the keyspaces being
+   * created.
+   */
   #named = namedIn({});
 
   /**
@@ -108,7 +111,7 @@ export class Registry {
 
   /**
    * Returns the parent and children of each split that has just taken effect. They are published in one message, and
-   * before all other changes, because client calls wait for them.
+   * before all other changes, because client calls wait until they learn the new shards.
    */
   #ofNewSplits(db: MasterView): ShardId[] {
     const published = openSplits(db).filter(({ stage }) => stage === "published");
@@ -118,8 +121,8 @@ export class Registry {
   }
 
   /**
-   * Returns the shards of keyspaces whose records have changed. This is needed because a restored keyspace appears, is
-   * renamed and replaces a deleted keyspace without any operation.
+   * Returns the shards of keyspaces whose records have changed. Watching the operations is not enough: a restored
+   * keyspace appears, is renamed and replaces a deleted keyspace without any operation.
    */
   #ofChangedKeyspaces(db: MasterView): ShardId[] {
     const now = new Set(db.keyspaces.values());

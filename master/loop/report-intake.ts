@@ -11,12 +11,17 @@ import type { PlanView } from "../plan/index.js";
 /** With at most this many shards, planning is cheap enough that it need not wait for the reports. */
 const FEW_SHARDS = 10_000;
 
+/** How many hosts this master has heard from, by the kind of their reports. */
 export interface ReportCounts {
-  /** Hosts that have sent a full report, and those that have sent only deltas. */
+  /** Hosts that have sent a full report, and those that have sent only deltas (partial reports). */
   readonly reported: number;
   readonly deltaOnlyHosts: number;
 }
 
+/**
+ * Tracks the phase in which a new leader of a large deployment reads its hosts' first reports, and plans nothing for
+ * shards.
+ */
 export class InitialReportPhase {
   #reported: number | undefined;
   #grewMs = 0;

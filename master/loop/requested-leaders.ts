@@ -19,6 +19,7 @@ interface LeaderRequest {
   readonly atMs: TimeMs;
 }
 
+/** The leader transfers that operators have requested and that are still open. */
 export class RequestedLeaders {
   readonly #env: Env;
   readonly #requests = new Map<ShardId, LeaderRequest>();

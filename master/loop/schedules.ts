@@ -21,7 +21,8 @@ export interface ScheduleOptions {
 /** Interval of polling the clock: half of the shortest period that a cron expression can have. */
 const POLL_MS = 500;
 /**
- * A scrub or a balance window that is later than this is skipped. It would add load at a time that nobody has chosen.
+ * A scheduled scrub or balance window (a period in which balancing is allowed) is skipped if it is overdue by more than
+ * this. Running it late would add load at a time that nobody has chosen.
  */
 const LATE_MS_MAX = 3_600_000;
 
@@ -33,6 +34,7 @@ export function checkSchedules(settings: Readonly<Record<string, unknown>>): voi
   }
 }
 
+/** Runs a master's scheduled tasks: backups, scrubs, and the opening of the time windows for balancing. */
 export class Schedules {
   readonly #backups: BackupSchedule | undefined;
   readonly #timer: TimerHandle | undefined;

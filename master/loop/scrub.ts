@@ -52,6 +52,7 @@ export interface ScrubOptions {
   readonly source: ScrubHostCalls;
 }
 
+/** A problem that a scrub has found in one shard, or the reason why the shard could not be checked. */
 export interface ScrubFinding {
   readonly shardId: ShardId;
   readonly verdict: Exclude<StateHashVerdict["kind"], "equal"> | "damaged";
@@ -80,7 +81,10 @@ export interface ScrubProgress {
 
 const AT_ONCE = 2;
 const PAUSE_MIN_MS = 10;
-/** A replica that has not applied the marker entry within this time is left out of the comparison. */
+/**
+ * A replica that has not applied the marker entry (the log entry at which all replicas hash their state) within this
+ * time is left out of the comparison.
+ */
 const TIMEOUT_MS = 30_000;
 const ASK_AGAIN_MS = 10;
 const ASK_AGAIN_MAX_MS = 2_000;
@@ -91,7 +95,7 @@ const ASK_AGAIN_MAX_MS = 2_000;
 const ASK_READER_MAX_MS = 250;
 /**
  * Maximum number of findings that are kept. It applies to failures and to unchecked shards separately, so that many
- * unchecked shards cannot hide a failure.
+ * unchecked shards cannot use up the limit and hide a failure.
  */
 const FINDINGS_MAX = 1_000;
 
@@ -112,6 +116,7 @@ interface Checked extends StateHashVerdict {
 
 type Finding = Omit<ScrubFinding, "shardId">;
 
+/** Runs scrubs on the leading master: it compares the replicas of each shard, and quarantines those that differ. */
 export class Scrubber {
   readonly #options: ScrubOptions;
   #progress = NEVER;
@@ -257,7 +262,8 @@ export class Scrubber {
 
   /**
    * Polls one replica until it has verified its data. There is no time limit, because the host itself gives up if
-   * reading makes no progress. A member that cannot be reached at all gets no verdict, just as it gets no hash.
+   * reading makes no progress. A member that cannot be reached at all gets no verdict about its data, just as it is
+   * left out of the comparison of hashes.
    */
   async #awaitData(shardId: ShardId, { replicaId, hostId }: Member, index: Index): Promise<DataAnswer> {
     const { env, source } = this.#options;

@@ -31,8 +31,9 @@ export interface WatchOptions {
 const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
 /**
- * Number of lost probes after which this master switches to another NATS server. Together, these probes take less time
- * than the detector's `probeTimeoutMs`, so that a successful switch does not interrupt this master.
+ * Number of lost probes (messages that this master sends to itself over NATS) after which this master switches to
+ * another NATS server. Together, these probes take less time than the detector's `probeTimeoutMs`, so that a successful
+ * switch does not interrupt this master.
  */
 const MOVE_AFTER_PROBES = 3;
 /**
@@ -42,6 +43,10 @@ const MOVE_AFTER_PROBES = 3;
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;
 
+/**
+ * Detects when this master itself receives no messages, and tells the failure detector, so that silent hosts are not
+ * blamed.
+ */
 export class MasterSelfMonitor {
   readonly #options: WatchOptions;
   readonly #release: (() => void)[] = [];

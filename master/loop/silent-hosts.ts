@@ -17,8 +17,8 @@ import type { ApiProbe, FailureDetector } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
 /**
- * Probes `host`, through the host `via` if that is given. Must settle within ASK_MS + RELAY_MS, and when `signal`
- * aborts.
+ * A function that asks a silent `host` on its API port which replicas it runs, through the host `via` if that is given.
+ * It must settle within ASK_MS + RELAY_MS, and when `signal` aborts.
  */
 export type ProbeSilentHost = (
   host: HostRecord,
@@ -53,6 +53,9 @@ interface PromiseWithEnd {
   readonly end: () => void;
 }
 
+/**
+ * Asks the hosts that are silent on NATS, on their API port, which replicas they run. The detector gets the answers.
+ */
 export class SilentHostProber {
   readonly #options: SilentHostProberOptions;
   /** Probes that are queued because too many are in flight. The first entry is sent next. */

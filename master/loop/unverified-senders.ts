@@ -24,6 +24,7 @@ export interface UnverifiedSendersOptions {
 
 const LISTED_MS = 60_000;
 
+/** Keeps the list of hosts and masters whose control messages have recently had no valid signature. */
 export class UnverifiedSenders {
   readonly #env: UnverifiedSendersOptions["env"];
   readonly #listedMs: number;
@@ -55,8 +56,8 @@ export class UnverifiedSenders {
   }
 
   /**
-   * Records the master named in a probe's subject if the probe is unverified. Returns that sender; "" if the message is
-   * not a probe.
+   * Handles a probe, which is a message that a master sends to itself over NATS. If the probe has no valid signature,
+   * records the master that its subject names. Returns that sender; "" if the message is not a probe.
    */
   onProbe({ subject, unverified }: BusMessage): string {
     const [, replicaId] = /\.probe\.(\d+)-\w+$/.exec(subject) ?? [];

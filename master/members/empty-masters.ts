@@ -72,6 +72,7 @@ export function nextEmptyMasterStep(
   return { kind: "begin", replacement: { raftAddress, oldId, newId, lineage } };
 }
 
+/** Replaces a master that has lost its data, and now waits at its address with an empty directory, by a new member. */
 export class EmptyMasterReplacer {
   readonly #options: EmptyMasterReplacerOptions;
   /** For each voter's address: when a master with an empty directory last asked to be replaced there. */

@@ -9,6 +9,7 @@ import { OpError } from "../../shared/errors.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
 
+/** One master, identified by its replica id in shard 0, with its addresses. */
 export interface MasterMember {
   readonly replicaId: ReplicaId;
   readonly raftAddress: string;
@@ -18,8 +19,8 @@ export interface MasterMember {
 /** Shard 0 as reported by a running master. */
 export interface KnownMasters {
   /**
-   * Shard 0 has a leader. Without a leader only the assignment of ids to addresses is reliable, because it never
-   * changes.
+   * True if shard 0 has a leader. Without a leader only the assignment of ids to addresses is reliable, because it
+   * never changes.
    */
   readonly led: boolean;
   readonly lineage: number;
@@ -36,6 +37,7 @@ export interface MasterStart {
   readonly removed: readonly ReplicaId[];
 }
 
+/** The settings from which a master process decides which replica of shard 0 it starts. */
 export interface MasterStartConfig {
   readonly raftAddress: string;
   readonly dataDir: string;
@@ -106,7 +108,7 @@ function newcomer(place: MasterStartConfig, known: KnownMasters): MasterStart {
 
 /**
  * True if the membership is still the one that was created from `initial`. In that case the other masters know whether
- * this master has ever run.
+ * this master has ever run, so it may start as an initial member on an empty directory.
  */
 function isFirstMembership({ lineage, configChangeIndex, members }: KnownMasters, initial: readonly MasterMember[]) {
   if (lineage !== 0 || configChangeIndex > initial.length || members.length !== initial.length) return false;

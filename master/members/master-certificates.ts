@@ -15,6 +15,7 @@ const ASK_MS = 10_000;
  */
 const ASK_AGAIN_MS = 2_000;
 
+/** Tracks when the certificates of all masters expire, and their warnings about certificates and unprotected ports. */
 export class MasterCertificates {
   readonly #env: Env;
   readonly #peers: MasterPeers;

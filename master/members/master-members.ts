@@ -14,6 +14,7 @@ import { type Membership, membersOf, type Role, roleOf } from "../../shared/type
 import type { MasterMember } from "./identify.js";
 import type { Store } from "./store.js";
 
+/** One master, as this master sees it: its role in shard 0, whether it is reachable, and its version. */
 export interface MasterState extends MasterMember {
   readonly role: Role;
   readonly isLeader: boolean;

@@ -17,6 +17,7 @@ export type PeerAnswer<Reply> = { readonly master: MasterState } & (
   | { readonly reply?: undefined; readonly error: unknown }
 );
 
+/** Makes calls from this master to the other masters, to query their local state. */
 export class MasterPeers {
   /** All masters but this one. */
   readonly others: () => readonly MasterState[];

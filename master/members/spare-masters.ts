@@ -28,8 +28,8 @@ export const SPARE_POLL_MS = 5_000;
 /** A spare counts as running for this long after its last poll. */
 const RUNNING_MS = 3 * SPARE_POLL_MS;
 /**
- * A running spare that was abandoned is not preferred for this long, so that two broken spares do not alternate
- * quickly.
+ * After a spare was abandoned because it did not join, it is not preferred for this long, even though it is running.
+ * Otherwise two broken spares would alternate quickly.
  */
 const RETRY_MS = 120_000;
 
@@ -51,6 +51,7 @@ export interface SpareStep {
   readonly why: string;
 }
 
+/** The state of one spare, which is a standby master that can take the place of a dead one. */
 export interface SpareState {
   readonly raftAddress: string;
   /**
@@ -90,8 +91,8 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
   const failed =
     raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
-  // A spare that failed to join stays a member until the next spare is added. If the dead master has already been
-  // removed, only the failed spare shows a new leader that a replacement is unfinished.
+  // A spare that failed to join stays a member until the next spare is added. The dead master may have been removed
+  // already, and then the failed spare is the only sign for a new leader that a replacement is unfinished.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
   if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
     return { kind: "remove", ...failed };
@@ -118,13 +119,15 @@ function freeSpares(membership: Membership, spares: readonly string[]): string[]
 }
 
 /**
- * True if the promotion of a spare must wait, because it would raise the quorum while a voter is silent. That voter
- * either returns or is removed first. A new leader has to wait `deadMs` again before it considers the voter dead.
+ * True if the promotion of a spare must wait, because it would raise the quorum while a voter is silent. The wait ends
+ * when that voter returns or is removed. After a change of leader the removal takes longer, because the new leader has
+ * to wait `deadMs` again before it considers the voter dead.
  */
 export function mustDelayPromotion(info: ClusterInfo): boolean {
   return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
 }
 
+/** Replaces dead masters by spares, which are the standby masters of the setting `spareMasters`. */
 export class SpareMasters {
   readonly #options: SpareOptions;
   /** By a spare's address: when the spare last polled, and when this master last added or removed it. */

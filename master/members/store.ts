@@ -42,6 +42,7 @@ export interface StoreOptions extends NodeHostOptions {
   readonly onApplied: () => void;
 }
 
+/** Who leads shard 0 in which term, as this master sees it. `leading` is true if this master does. */
 export interface Leadership {
   readonly leading: boolean;
   readonly leaderId: ReplicaId;

@@ -32,6 +32,7 @@ export interface ResourceNotes {
   readonly isShort: boolean;
 }
 
+/** What `status` says about the hosts' disk space and about their heap. */
 export type CapacityNotes = Readonly<Record<ResourceName, ResourceNotes>>;
 
 export function* capacityNotes(view: PlanView, plan: Plan): SteppedComputation<CapacityNotes> {

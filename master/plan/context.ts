@@ -33,7 +33,10 @@ export class PlanContext {
   readonly memory: PassMemory;
   /** Number of replicas that this pass assigns to each host, in addition to the committed ones. */
   readonly #planned = new Map<HostId, number>();
-  /** Total weight (transfer-weight.ts) of the open operations that add a replica to each host. */
+  /**
+   * Total weight of the open operations that add a replica to each host. The weight is how much an operation counts
+   * towards the limits: 1, or a fraction for a small shard (transfer-weight.ts).
+   */
   readonly #incoming = new Map<HostId, number>();
   /**
    * For each host, the sum of the ids of the open operations that add a replica to it. The sum changes whenever such an
@@ -58,7 +61,7 @@ export class PlanContext {
   #additions: ReplicaAdditions | undefined;
   #retired: RetiredShardCounts | undefined;
   #restraints: readonly PlanningRestriction[] | undefined;
-  /** The number of repairs in flight, and their total weight. */
+  /** The number of repairs in flight, and how much they count against the limits (their weight, transfer-weight.ts). */
   repairsOpen = 0;
   repairsWeight = 0;
   /** The hosts that are slow, and should not lead shards as long as faster hosts can. */

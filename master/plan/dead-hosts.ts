@@ -14,7 +14,7 @@ import type { PlannedAction, PlanView } from "./types.js";
 
 /**
  * Plans the removal of the hosts that have been down and empty for long enough. It must run after all rules that place
- * replicas, because a new shard may assign a voter to a silent host.
+ * replicas: a new shard may assign a voter to a silent host, which is then no longer empty.
  */
 export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
   const { config, wallClockMs: atMs } = ctx.view;

@@ -54,7 +54,8 @@ interface AbsentHosts {
   /** These hosts were removed or replaced by another host, so their data never returns. */
   readonly gone: ReadonlySet<HostId>;
   /**
-   * These hosts have been silent for a long time. They delay the removal only of shards that they are known to have.
+   * These hosts have been silent for a long time. Such a host delays the removal of a shard's record only if it is
+   * known to have that shard.
    */
   readonly lost: ReadonlySet<HostId>;
   /** True if a host that is neither gone nor lost has not listed its stored replicas. No record is removed then. */

@@ -40,7 +40,10 @@ export class DirtyShards {
   readonly #open = new Set<ShardId>();
   readonly #sweep: number;
   #swept: ShardId = 0;
-  /** The shards that only wait, from the last plan. Pass it to the planner as `PlanView.waiting`. */
+  /**
+   * The shards for which the last plan had no action, because they are waiting for something. Pass it to the planner as
+   * `PlanView.waiting`.
+   */
   waiting: Plan["waiting"];
 
   /** `sweep` is the number of shards per call that are checked in rotation. Tests use 0 to expose missed changes. */

@@ -33,8 +33,9 @@ export type Eligibility = "yes" | "second" | "last" | "no";
 type Row = Readonly<Record<LeaderTransferPurpose, Eligibility>>;
 
 /**
- * For each concern and purpose, whether a member with that concern may become the leader. If several rows forbid a
- * transfer, the first of them is reported to the operator.
+ * Whether a member may become the leader. Each row is a concern: a fact that may make the member unsuitable. Each
+ * column is a purpose of the transfer. If several rows forbid a transfer, the first of them is reported to the
+ * operator.
  */
 // biome-ignore format: the columns are aligned
 export const LEADER_ELIGIBILITY = {
@@ -66,8 +67,8 @@ type Candidate = Pick<MemberFacts, "hostId" | "live" | "condition" | "trouble" |
 type CandidateShard = Pick<ShardFacts, "leader">;
 
 /**
- * Returns the first concern that forbids transferring any leadership to this host, or undefined if there is none.
- * Balancing calls this before it checks individual shards.
+ * Returns the first concern (a row of `LEADER_ELIGIBILITY`) that forbids transferring any leadership to this host, or
+ * undefined if there is none. Balancing calls this before it checks individual shards.
  */
 export function findHostLeaderConcern(
   ctx: PlanContext,

@@ -43,6 +43,7 @@ interface Found {
   readonly short: Set<HostId>;
 }
 
+/** The predicted effect of draining some hosts: where their members would go, and which could not leave. */
 export interface DrainForecast extends Found {
   /** Number of members that have to leave. */
   readonly members: number;
@@ -126,7 +127,8 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   for (const { role, hostId, replicaId } of moving) {
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
-    // A possible lack of space only delays a drain. The drain is refused only if `shard move` would be refused as well.
+    // A possible lack of space only delays a drain. So try again with the limits of the command `shard move`: the drain
+    // is refused only if that command would be refused as well.
     const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });
     if ("place" in ordered && ctx.capacity.isAbove(ordered.place.hostId, DISK, "relief"))
       found.short.add(ordered.place.hostId);

@@ -18,6 +18,7 @@ import {
 import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
+/** The part of the planner's input that is needed to decide which feature level the hosts allow. */
 export type FeatureLevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
 /** The highest feature level that concerns only the masters, and that therefore works with hosts of any version. */
@@ -38,7 +39,8 @@ export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
 }
 
 /**
- * True if the host's version is below the current feature level, or outside the upgrade window. Its peers refuse it.
+ * True if the host's version is below the current feature level, or too old to work with this version (outside the
+ * upgrade window). Its peers refuse it.
  */
 export function isHostTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
   return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);

@@ -17,13 +17,17 @@ import { buildHostRequestAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
 import type { Wait, ZombieKeptReason } from "./waits.js";
 
-/** The result of a rule that needs no operation: its actions, their descriptions for the status, and its waits. */
+/**
+ * The result of a rule that needs no operation: its actions, their descriptions for the status, and what it is waiting
+ * for.
+ */
 export interface HousekeepingResult {
   readonly actions: readonly PlannedAction[];
   readonly doing: readonly string[];
   readonly waiting: readonly Wait[];
 }
 
+/** The result of a rule that has nothing to do and nothing to wait for. */
 export const NO_HOUSEKEEPING: HousekeepingResult = { actions: [], doing: [], waiting: [] };
 
 /** Restarts members that do not run although their host is alive and has their data. */
@@ -83,8 +87,9 @@ export function buildRetriedRequest(
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
-  // A host executes each request id only once. So the id includes the term, to differ from another master's attempts,
-  // and the start time, to differ from an earlier request with the same purpose.
+  // A host executes each request id only once. So the id includes the term, which distinguishes it from another
+  // master's attempts. It also includes the start time, which distinguishes it from an earlier request with the same
+  // purpose.
   const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
   return buildHostRequestAction(ctx, {
     hostId,

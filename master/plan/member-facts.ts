@@ -95,6 +95,10 @@ interface MemberEvidence {
 
 type DraftFacts = { -readonly [Key in keyof MemberFacts]: MemberFacts[Key] };
 
+/**
+ * Derives the facts about one member of a shard: its condition, whether it has caught up, and whether it must be
+ * replaced.
+ */
 export function memberFacts(scope: MemberFactsInput, replicaId: ReplicaId, hostId: HostId, role: Role): MemberFacts {
   const { ctx, shard, leader, operation } = scope;
   const evidence: MemberEvidence = {
@@ -200,7 +204,7 @@ function conditionOnSilentHost(ctx: PlanContext, { hostId, seenByLeader }: Membe
 }
 
 function isHeardByLeader({ ctx, leader }: MemberFactsInput, { isLeader, seenByLeader }: MemberEvidence): boolean {
-  // `silentMs` is as old as the leader's last report: the member may have fallen silent since.
+  // `silentMs` comes from the leader's last report, and the member may have been silent since. So add the report's age.
   const reportAgeMs = ctx.host(leader?.hostId ?? "")?.ageMs ?? 0;
   return (
     isLeader || (seenByLeader !== undefined && seenByLeader.silentMs + reportAgeMs <= ctx.view.config.memberSilentMs)
@@ -217,7 +221,8 @@ function isWiped({ ctx, shard }: MemberFactsInput, { replicaId, hostId }: Member
 /**
  * Returns the replica's problem with applying entries. A replica reports "stuck" if it does not know whether other
  * voters have applied the entry, for example because it cannot ask them during an upgrade. If the leader's report shows
- * that the leader has applied the entry, the replica is at fault, and counts as "stalled".
+ * that the leader has applied the entry, the entry is not the cause. The replica is then at fault, and counts as
+ * "stalled".
  */
 function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefined): ApplyTrouble | undefined {
   const trouble = info?.trouble;
@@ -232,10 +237,11 @@ function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: 
   const { ctx, shard } = scope;
   const isNonVoter = facts.role === "nonVoting";
   const caughtUp = evidence.isLeader || isCaughtUp(scope, evidence, isNonVoter);
-  // A new member acknowledges its snapshot before it has restored it. Until then it can neither serve nor lead. Only
-  // large shards wait for this: a small one is restored before its host reports again.
+  // A new member acknowledges its snapshot before it has restored it. Until it is restored, the member can neither
+  // serve nor lead. Only large shards wait for this: a small one is restored before its host reports again.
   facts.restoring = isNonVoter && caughtUp && evidence.info?.pending === true && ctx.isLarge(shard.shardId);
-  // A stalled voter continues to acknowledge entries, so it stays live. A non-voting member must not be promoted then.
+  // A stalled voter (one that applies no entries) continues to acknowledge entries, so it stays live. A stalled
+  // non-voting member does not count as live, because it must not be promoted.
   const isUnfit = facts.restoring || (isNonVoter && makesNoProgress(facts));
   facts.live = facts.condition === "running" && caughtUp && !isUnfit;
 }
@@ -254,8 +260,8 @@ function isCaughtUp(
 }
 
 /**
- * True if a member that is not being added runs but is behind its leader, and reports no problem with applying entries
- * that would explain it.
+ * True if the member runs but is behind its leader, without an explanation: it is not being added, and it reports no
+ * problem with applying entries.
  */
 function isLagging({ isNew, seenByLeader }: MemberEvidence, { condition, trouble, live }: MemberFacts): boolean {
   return isRunning(condition) && !isNew && trouble === undefined && (!live || seenByLeader?.behindMs !== undefined);
@@ -301,9 +307,9 @@ function findEviction(
 }
 
 /**
- * True if the member must be replaced because it lags: it has long failed to reach the entries that its leader had
- * committed, and no snapshot will get it there soon enough. Its host is then marked as unhealthy. A member that an
- * operation is adding is judged in repair/bad-target.ts instead.
+ * True if the member must be replaced because it lags. It has failed for a long time to catch up with the entries that
+ * its leader had committed, and no snapshot will get it there soon enough. Its host is then marked as unhealthy. A
+ * member that an operation is adding is judged in repair/bad-target.ts instead.
  *
  * The result stays true while the shard has an operation. Otherwise a member that catches up for a moment would cancel
  * its own replacement, and the next replacement would begin from the start.
@@ -348,8 +354,8 @@ function trackApplyTrouble(
   // snapshot to a replacement, so in that case all members stay.
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
   const timers = ctx.memory.member(info.shardId, info.replicaId);
-  // Keep the timer running while there is no leader's report. Only that report may show that a stuck replica is at
-  // fault, and each membership change causes a pass without it.
+  // Only the leader's report can show that a stuck replica is at fault. Each membership change causes a planning pass
+  // without that report, so keep the timer running through such a pass.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
   // Do not replace a slow leader: if the load of leading makes it slow, the next leader would be just as slow.
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
@@ -372,7 +378,8 @@ function trackLoss({ ctx, shard }: MemberFactsInput, { replicaId, condition }: M
     case "diverged":
       return true;
     case "absent":
-      // The report may be older than the start of the replica, so the absence must last.
+      // The host's report may be older than the start of the replica. So the data counts as lost only if it stays
+      // absent.
       return ctx.memory.member(shard.shardId, replicaId).hasLasted("absent", ctx.view.config.timing.suspectMs);
     default:
       return false;

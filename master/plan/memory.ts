@@ -53,7 +53,10 @@ type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";
 /** What the operator's custom planner module has moved away from a host: a shard's replica, or its leadership. */
 type DepartureCooldown = "replica" | "leader";
 
-/** Identifies one occurrence of a condition, such as a Raft term. A timer starts again when its epoch changes. */
+/**
+ * A value that identifies one occurrence of a condition, for example the Raft term in which it holds. A timer starts
+ * again when its epoch changes.
+ */
 type Epoch = number | string | undefined;
 
 interface Timestamp {
@@ -165,7 +168,7 @@ export interface LeaderBalanceMemory {
 
 /**
  * The planner's memory between passes. The caller passes in the memory that the last plan returned. All times are on
- * the effective clock (master/detect/clock.ts).
+ * the effective clock, which advances only while this master can receive reports (master/detect/clock.ts).
  */
 export interface PlanMemory {
   readonly cluster: Readonly<Timers<ClusterTimer>>;
@@ -178,6 +181,7 @@ export interface PlanMemory {
   readonly replicaWaits: readonly Wait[];
 }
 
+/** The planner's memory before its first pass: no timers, no cooldowns. */
 export const NO_MEMORY: PlanMemory = {
   cluster: {},
   hosts: new Map(),
@@ -188,7 +192,10 @@ export const NO_MEMORY: PlanMemory = {
   replicaWaits: NO_WAITS,
 };
 
-/** The timers of one owner (the cluster, a host, a shard or a member) during a planning pass. */
+/**
+ * The timers of one owner (the cluster, a host, a shard or a member) during a planning pass. Each timer measures for
+ * how long a condition has been true.
+ */
 export class ConditionTimers<Name extends string> {
   readonly #nowMs: number;
   readonly #last: Readonly<Timers<Name>> | undefined;
@@ -221,7 +228,10 @@ export class ConditionTimers<Name extends string> {
     return this.#last?.[name] !== undefined;
   }
 
-  /** Keeps a running timer through a pass that cannot evaluate its condition. Returns its epoch. */
+  /**
+   * Keeps a running timer through a pass that cannot evaluate its condition. Returns its epoch, which is the value that
+   * was given to `run`.
+   */
   keep(name: Name): Epoch {
     const last: Timestamp | undefined = this.#last?.[name];
     if (last !== undefined) this.#next()[name] = last;

@@ -37,6 +37,7 @@ import { createFindingNote, type ReliefObstacle, type Wait } from "./waits.js";
 
 const CONFIRM_BATCH = 64;
 
+/** Runs one planning pass: decides what the master should do now, and explains what it does not do. It is pure. */
 export function plan(view: PlanView, nowMs: number, seed: number): Plan {
   return runAllSteps(planIncrementally(view, nowMs, seed));
 }
@@ -182,7 +183,10 @@ function* inOrder(
   return ordered;
 }
 
-/** True for commands that only record observed facts. Masters that may only observe still propose them. */
+/**
+ * True for commands that only record observed facts. The leading master proposes these even while it is restricted to
+ * observing.
+ */
 function isWatching(action: PlannedAction): boolean {
   if (action.kind !== "commit") return false;
   const { kind } = action.command;

@@ -30,8 +30,8 @@ const ALWAYS_CHECKED_MAX = 64;
  */
 const RECHECKS_MAX = 128;
 /**
- * The waits for limits that are reset in every pass. A shard with such a wait is not skipped, because the next pass may
- * already have capacity for it.
+ * The kinds of `Wait` that mean that a shard has hit a limit which is reset in every pass. Such a shard is not skipped,
+ * because the next pass may already have capacity for it.
  */
 const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
 
@@ -113,7 +113,8 @@ export class ShardChecks {
     this.tombstones.see(shard);
     const pass = applyShardRules(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
-    // `leaderless` measures missing reports. A shard that never had a leader is no sign of them, so it does not count.
+    // `leaderless` is used to estimate how many reports are still missing. A shard that never had a leader is no sign
+    // of a missing report, so it does not count.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
     if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) this.leaderless += 1;
     if (!isSettled(ctx, pass)) this.#unsettled.push(shardId);

@@ -107,6 +107,7 @@ function sameMembers(a: Membership, b: Membership): boolean {
   return same(a.voters, b.voters) && same(a.nonVotings, b.nonVotings) && same(a.witnesses, b.witnesses);
 }
 
+/** A shard's record, together with the hosts of its members. */
 export interface ShardWithMembers {
   readonly shard: ShardRecord;
   readonly members: readonly Pick<MemberFacts, "hostId">[];

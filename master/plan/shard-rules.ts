@@ -27,6 +27,7 @@ import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { hasLeader, type ShardVerdict } from "./verdict.js";
 import { createFindingNote, NO_WAITS, type Wait } from "./waits.js";
 
+/** The result of applying all rules to one shard in a planning pass: its status, and the actions that it needs. */
 export interface ShardCheckResult {
   readonly shard: ShardRecord;
   readonly facts: ShardFacts | undefined;
@@ -230,8 +231,8 @@ function continuesWhileHeld({ kind, steps }: Operation, facts: ShardFacts | unde
 }
 
 /**
- * True if the leader has applied a membership change of a move that shard 0 has not recorded yet. The shard's health is
- * then judged by the leader's membership, which shows that the shard is as healthy as before.
+ * True if a replica is being moved, and the leader has applied a membership change that shard 0 has not recorded yet.
+ * The shard's health is then judged by the leader's membership, which shows that the shard is as healthy as before.
  */
 function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & { readonly toConfirm: Membership } {
   return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
@@ -295,8 +296,8 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
 }
 
 /**
- * Returns a wait for each member that is not live and is not being replaced. Only the shard's status shows these
- * members.
+ * Returns a `Wait` (an explanation for the status) for each member that is not live and is not being replaced. Only the
+ * shard's status shows these members.
  */
 function notLive(facts: ShardFacts | undefined): readonly Wait[] {
   if (facts === undefined) return NO_WAITS;

@@ -8,6 +8,7 @@
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { truncateCommandText } from "./check.js";
 
+/** One full backup, running or ended, as shard 0 records it. */
 export interface BackupRecord {
   readonly id: string;
   /** Replica id of the master that made the backup. */
@@ -21,6 +22,7 @@ export interface BackupRecord {
   readonly error: string;
 }
 
+/** How far the masters have worked through the schedule of automatic backups. */
 export interface BackupScheduleRecord {
   /**
    * The schedule has been handled up to this time, so no backup is due for this or an earlier time. 0 if no master has
@@ -41,6 +43,7 @@ export interface BackupHistory {
   readonly schedule: BackupScheduleRecord;
 }
 
+/** The backup history of a deployment that has never made or scheduled a backup. */
 export const NO_BACKUPS: BackupHistory = {
   running: undefined,
   last: undefined,
@@ -88,8 +91,9 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
 }
 
 /**
- * Returns the new value of `failedAtMs`. Alerts compare it with the end of the last complete backup, so it is adjusted
- * to keep the two in their true order even if the masters' clocks differ.
+ * Returns the new value of `failedAtMs`. Alerts compare it with the end of the last complete backup, to see which came
+ * later. The masters' clocks may differ, so the value is adjusted to keep the true order: it is after that end if the
+ * last backup failed, and otherwise not after it.
  */
 function failedAtOf(last: BackupRecord | undefined, lastComplete: BackupRecord | undefined, beforeMs: number): number {
   const completeAtMs = lastComplete?.endedAtMs ?? 0;
@@ -105,6 +109,7 @@ type Readers = {
   readonly [K in BackupCommand["kind"]]: (r: ByteReader) => Extract<BackupCommand, { readonly kind: K }>;
 };
 
+/** The decoder for each kind of backup command. */
 export const BACKUP_READERS: Readers = {
   recordBackup: (r) => ({ kind: "recordBackup", backup: readBackup(r) }),
   setBackupSchedule: (r) => ({ kind: "setBackupSchedule", schedule: readSchedule(r) }),

@@ -25,6 +25,7 @@ import type { KeyspaceGrowth } from "./splits.js";
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaLocation, ShardDefaults, ShardSpec } from "./types.js";
 
+/** The maximum number of shards in one keyspace. */
 export const KEYSPACE_SHARDS_MAX = 1_024;
 
 export interface KeyspaceRecord {
@@ -33,7 +34,10 @@ export interface KeyspaceRecord {
   readonly spec: ShardSpec;
   readonly ranges: readonly SlotRange[];
   readonly createdAtMs: number;
-  /** Set for a keyspace that was restored from a backup and has not been promoted yet (restored-keyspaces.ts). */
+  /**
+   * Set for a keyspace that was restored from a backup and has not been promoted to an ordinary keyspace yet
+   * (restored-keyspaces.ts).
+   */
   readonly isCopy?: true;
   /**
    * The settings and state for splitting shards. Absent until they are needed, because masters below feature level 4
@@ -42,7 +46,7 @@ export interface KeyspaceRecord {
   readonly growth?: KeyspaceGrowth;
 }
 
-/** Slots that belong to one shard, from `firstSlot` up to the next range. */
+/** Slots that belong to one shard, from `firstSlot` up to the next range. Every object key maps to one slot. */
 export interface SlotRange {
   readonly firstSlot: number;
   /** 0 = the shard is not created yet. */
@@ -170,7 +174,7 @@ export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
   w.u64(c.atMs);
 }
 
-/** The fields in the order in which they are encoded. */
+/** The fields in their order on disk. */
 const FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
 
 /** Writes all fields, with zero values for the absent ones, and then one byte per field that says if it is present. */

@@ -6,6 +6,7 @@
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
 
+/** The record that a master without data is being replaced by a new master at the same address. */
 export interface MasterReplacement {
   readonly raftAddress: string;
   /** The member whose data is lost. */

@@ -59,6 +59,7 @@ const STEP_KINDS: readonly StepKind[] = [
 const STATES: readonly OperationState[] = ["open", "done", "canceled", "failed"];
 const SEVERITIES: readonly Severity[] = ["info", "warning", "alert"];
 
+/** Reads one byte, and returns the value at that index of `words`. */
 export function readEnumValue<T>(r: ByteReader, words: readonly T[]): T {
   const at = r.u8();
   const word = words[at];
@@ -167,6 +168,7 @@ export function readSpec(r: ByteReader, version: RecordVersion): ShardSpec {
   };
 }
 
+/** Encodes the default member counts and placement rules for new shards. */
 export function writeDefaults(w: ByteWriter, d: ShardDefaults): void {
   w.u64(d.voters).u64(d.nonVotings).u64(d.witnesses);
   writeList(w, d.placement, writeText);
@@ -297,12 +299,14 @@ export function writeLimits(w: ByteWriter, l: MasterLimits): void {
   w.u64(l.repairsMax).u64(l.repairsPerHostMax).u64(l.restartsPerHostMax).u64(l.requestsPerHostMax);
 }
 
+/** Encodes whether the scheduler is paused, why, and when that last changed. */
 export function writeScheduler(w: ByteWriter, s: SchedulerPauseState): void {
   w.u8(s.paused ? 1 : 0)
     .text(s.reason)
     .u64(s.changedAtMs);
 }
 
+/** Decodes what `writeScheduler` has written. */
 export function readScheduler(r: ByteReader): SchedulerPauseState {
   return { paused: r.bool(), reason: r.text(), changedAtMs: r.u64() };
 }

@@ -23,6 +23,7 @@ import {
 import type { ReadonlyTable } from "./table.js";
 import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 
+/** A command that restores a backup into a new keyspace or shard (a "copy"), or makes that keyspace an ordinary one. */
 export type RestoredKeyspaceCommand =
   | {
       readonly kind: "createCopy";

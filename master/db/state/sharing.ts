@@ -17,6 +17,7 @@ const NO_RULES: readonly string[] = [];
 
 type Texts = ReadonlyMap<number, string>;
 
+/** Saves memory by making shard records share their equal strings and settings. */
 export class ShardRecordInterner {
   readonly #texts = new Map<string, string>();
   readonly #settings = new Map<string, ReplicaSettings>();

@@ -25,13 +25,17 @@ export function abortSplit(state: MasterState, split: SplitRecord, atMs: number)
   state.keyspaces.set(keyspace.name, { ...keyspace, growth: failed });
 }
 
-/** Gives the parent's slots to the children, and records them as shards with the parent's current spec. */
+/**
+ * Gives the parent's slots (its share of the object keys) to the children, and records the children as shards with the
+ * parent's current spec.
+ */
 export function publishSplit(state: MasterState, split: SplitRecord, atMs: number): void {
   const parent = state.shards.get(split.shardId);
   const keyspace = state.keyspaces.get(split.keyspace);
   if (parent === undefined || keyspace === undefined) return;
   const growth = growthSettingsOf(keyspace);
-  // Count the numbers that are already used in shard names. Each earlier split has added one range, but two names.
+  // Shards are named `<keyspace>-1`, `<keyspace>-2` and so on. Count the numbers that are already used. Each earlier
+  // split has added one range but used two numbers, one for each child.
   const used = 2 * keyspace.ranges.length - growth.createdShards;
   for (const [at, child] of split.children.entries()) {
     const name = `${keyspace.name}-${used + at + 1}`;
@@ -47,8 +51,9 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
 }
 
 /**
- * Updates the split record of a shard that is being deleted. If the shard was retired by a split, the record is kept,
- * because it tells which backups are older than the children. Otherwise it is removed.
+ * Updates the split record of a shard that is being deleted. If the shard was retired, which means that a split gave
+ * its slots to its children, the record is kept: it tells which backups are older than the children. Otherwise the
+ * record is removed.
  */
 export function updateSplitOfDeletedShard(state: MasterState, shardId: ShardId): void {
   const split = findRetiringSplit(state, shardId);

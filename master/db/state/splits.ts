@@ -21,6 +21,10 @@ import type { ReplicaLocation, ShardRecord } from "./types.js";
 /** A stage's index in this list is its number on disk, so new stages must be appended. */
 const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
 
+/**
+ * How far the split of a shard has got. "published": the two children have taken over the parent's slots. "done"
+ * follows "published", and "undone" follows "aborted", once the shards have carried that out.
+ */
 export type SplitStage = (typeof STAGES)[number];
 
 /** The last split of a shard. The record is kept for as long as the shard or one of its descendants exists. */
@@ -34,19 +38,20 @@ export interface SplitRecord {
   readonly stage: SplitStage;
   /** The two new shards, in the order of their slots. */
   readonly children: readonly SplitChild[];
-  /** The split is aborted if it is not published within this time. */
+  /** The split is aborted if it is not published (the children take over the parent's slots) within this time. */
   readonly pauseMaxMs: number;
   readonly begunAtMs: number;
   /** Time of the last change of `stage`. */
   readonly changedAtMs: number;
 }
 
-/** A range of slots. Both ends are inclusive. */
+/** A range of slots. Both ends are inclusive. Every object key maps to one slot. */
 export interface SlotBounds {
   readonly firstSlot: number;
   readonly lastSlot: number;
 }
 
+/** One of the two new shards of a split, with the slots that it takes over from the parent. */
 export interface SplitChild extends SlotBounds {
   readonly shardId: ShardId;
   /** The membership of the parent, with new replica ids. */
@@ -89,7 +94,10 @@ export type SplitCommand =
     }
   /** Gives the slots to the children. */
   | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
-  /** Records that the shards have carried out the publication or the abort, so that none of them is frozen. */
+  /**
+   * Records that the shards have carried out `publishSplit` or the abort. So none of them is still frozen, that is,
+   * paused for the split.
+   */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**
    * Records a split that a retired shard reports, but that shard 0 does not know because it was restored from an older
@@ -118,6 +126,7 @@ export function isSplitOpen({ stage }: SplitRecord): boolean {
   return stage !== "done" && stage !== "undone";
 }
 
+/** Returns the splits that are still open, which means neither done nor undone. */
 export function openSplits({ splits }: Splits): SplitRecord[] {
   return splits.size === 0 ? [] : [...splits.values()].filter(isSplitOpen);
 }
@@ -131,7 +140,10 @@ export function findRetiringSplit({ splits }: Splits, shardId: ShardId): SplitRe
   return split?.stage === "published" || split?.stage === "done" ? split : undefined;
 }
 
-/** The retired shards of a keyspace that are not deleted, in the order of their ids. */
+/**
+ * The retired shards of a keyspace that are not deleted, in the order of their ids. A shard is retired once a split has
+ * given its slots to its children.
+ */
 export function retiredShardsOf(
   db: Splits & { readonly shards: ReadonlyTable<ShardId, ShardRecord> },
   keyspace: string,

@@ -67,8 +67,8 @@ export interface MasterView {
    */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
-   * The keyspace that was the only one when a second keyspace was last added; "" if there is none. It is the default
-   * keyspace (default-keyspace.ts), unless it has been deleted since.
+   * Whenever the deployment has one keyspace and a second is added, this is set to the name of the first; "" if there
+   * is none. It is the default keyspace (default-keyspace.ts), unless it has been deleted since.
    */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */
@@ -89,6 +89,7 @@ export interface MasterView {
   readonly placedCounts: ReadonlyTable<HostId, number>;
 }
 
+/** The mutable state of shard 0, to which commands are applied. Readers get an immutable `MasterView` from `view()`. */
 export class MasterState {
   revision = 0;
   deploymentId = 0;
@@ -156,7 +157,10 @@ export class MasterState {
     this.#index(record, this.#operations.get(record.operationId), 1);
   }
 
-  /** Removes a deleted shard. Only its client key stays, so that a repeated request does not create another shard. */
+  /**
+   * Removes a deleted shard. Only its client key (the idempotency key of the create request) stays, so that a repeated
+   * request does not create another shard.
+   */
   forgetShard(shardId: ShardId): void {
     const shard = this.#shards.get(shardId);
     if (shard === undefined) return;
@@ -166,8 +170,8 @@ export class MasterState {
   }
 
   /**
-   * Keeps the client key of a removed shard reserved. With more than `LIMITS.spentKeysMax` such keys, the keys of the
-   * lowest shard ids are evicted and can be used again.
+   * Keeps the client key (the idempotency key of the create request) of a removed shard reserved. With more than
+   * `LIMITS.spentKeysMax` such keys, the keys of the lowest shard ids are evicted and can be used again.
    */
   spendKey(shardId: ShardId, clientKey: string): void {
     this.#spentKeys.set(shardId, clientKey);

@@ -98,9 +98,13 @@ export function changedKeys<K extends string | number, V>(
   return [...now.entries(), ...before.entries()].map(([key]) => key);
 }
 
+/** A mutable map that can return cheap immutable views of itself (`freeze`). It stores its entries in hash buckets. */
 export class Table<K extends string | number, V> implements ReadonlyTable<K, V> {
   #buckets: (Map<K, V> | undefined)[] = [];
-  /** Buckets that were created or copied since the last view. Only these may be changed in place. */
+  /**
+   * Buckets that were created or copied since the last view. Only these may be changed in place, because a view shares
+   * the others.
+   */
   #owned = new Set<number>();
   #size = 0;
   #frozen: FrozenTable<K, V> | undefined;

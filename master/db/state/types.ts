@@ -22,6 +22,7 @@ export interface HostFacts {
   readonly dataSetId: DataSetId;
 }
 
+/** What shard 0 stores about a host: the properties that it reports, and what operators and masters have decided. */
 export interface HostRecord extends HostFacts {
   /** Earlier data sets of this host, newest last. A report from one of them is stale, and is refused. */
   readonly pastDataSets: readonly DataSetId[];
@@ -76,6 +77,7 @@ export interface ShardFailure {
   readonly reason: string;
 }
 
+/** What shard 0 stores about a shard. */
 export interface ShardRecord {
   readonly shardId: ShardId;
   /** The idempotency key of the create request: a request with the same key returns this shard. Empty = none. */
@@ -86,8 +88,8 @@ export interface ShardRecord {
   /** The initial members. They are committed before any host is asked to create the shard, and never change. */
   readonly bootstrap: readonly ReplicaLocation[];
   /**
-   * The membership with the highest (lineage, config change index) that a leader reported; undefined until the first
-   * report.
+   * The newest membership that a leader has reported; undefined until the first report. Memberships are ordered by
+   * lineage, then by config change index.
    */
   readonly confirmed: Membership | undefined;
   /**
@@ -152,6 +154,10 @@ export type OperationKind =
   | "promote"
   | "recover"
   | "split";
+/**
+ * The kinds of steps that operations consist of. `goOnAlone` makes the survivor of a lost quorum continue alone.
+ * `freeze`, `createChildren` and `handOver` are the steps of a split.
+ */
 export type StepKind =
   | "create"
   | "addNonVoting"

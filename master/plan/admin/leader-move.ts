@@ -80,8 +80,8 @@ export function whyMemberCannotLead(
 }
 
 /**
- * Converts a concern into the obstacle that is shown to the operator. It covers the rows of `LEADER_ELIGIBILITY` that
- * forbid an admin request.
+ * Converts a concern (a fact that makes the member unsuitable as a leader) into the obstacle that is shown to the
+ * operator. It covers the rows of `LEADER_ELIGIBILITY` that forbid an admin request.
  */
 function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeaderTransferObstacle {
   const { hostId, condition, match, trouble } = member;

@@ -31,7 +31,10 @@ import { whyMoveForbidden } from "./replica-move.js";
 /** An action, or the reason why it is not taken; undefined = there is nothing to do. */
 type Step = PlannedAction | { readonly blocked: BlockedPlannerModuleStep } | undefined;
 
-/** Returns the next steps towards the module's placements. Adds the reason for each blocked step to `statuses`. */
+/**
+ * Returns the next steps towards the placements that the operator's custom planner module has chosen. Adds the reason
+ * for each blocked step to `statuses`.
+ */
 export function* followPlannerModule(
   ctx: PlanContext,
   statuses: Map<ShardId, ShardStatus>,
@@ -95,8 +98,8 @@ function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, ho
   const leaving = members.filter((m) => !hostIds.includes(m.hostId));
   const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
   let refusal: Step;
-  // Try every pair of new host and old member, because a strict `vary` rule may allow a host only in exchange for the
-  // member in the same zone.
+  // Try every pair of new host and old member, because a strict `vary` placement rule keeps members apart, for example
+  // in different zones. It may then allow a host only in exchange for the member in the same zone.
   for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
     for (const oldMember of leaving) {
       const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyMoveForbidden(ctx, facts, oldMember, host);

@@ -8,9 +8,10 @@ import type { Imbalance } from "../waits.js";
 export const IMBALANCE_TOLERANCE_FRACTION = 0.05;
 
 /**
- * Returns the difference in replicas that balancing accepts between two hosts. It is also the difference in leaders
- * that moving hot shards may cause. The minimum is normally 2. It is 1 if a keyspace has `--shards auto`, because such
- * a keyspace may have only one shard per host, and a difference of 2 would leave hosts idle.
+ * Returns the difference in replicas that balancing accepts between two hosts. The same limit applies to the difference
+ * in leaders that may result from moving hot (CPU-intensive) shards. The minimum is normally 2. It is 1 if a keyspace
+ * has `--shards auto`, because such a keyspace may have only one shard per host, and a difference of 2 would leave
+ * hosts idle.
  */
 export function balanceToleranceOf({ view }: PlanContext, mean: number): number {
   const hasAutoShards = [...view.db.keyspaces.values()].some(({ growth }) => growth?.wanted === "auto");

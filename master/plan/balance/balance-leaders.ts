@@ -33,7 +33,10 @@ const PAUSE = { active: { ms: 200, msPerShard: 0.01 }, idle: { ms: 1_000, msPerS
 /** The plan explains at most this many uneven groups of shards, and at most this many hosts that get no leaders. */
 const EXPLAINED_MAX = 4;
 
-/** The result of a round of leader balancing. `stuck` is a hot shard whose leadership no less busy host can take. */
+/**
+ * The result of a round of leader balancing. `stuck` is a hot (CPU-intensive) shard that should be led on a less busy
+ * host, but has no voter there.
+ */
 export interface LeaderBalanceResult {
   readonly actions: readonly PlannedAction[];
   readonly stuck?: BlockedHotShard | undefined;
@@ -101,7 +104,8 @@ function* improve(round: LeaderBalancingRun, isHot: boolean): SteppedComputation
     for (const lengthMax of [1, Number.POSITIVE_INFINITY])
       for (const tally of tallies) yield* evenOutLeaderCounts(round, tally, lengthMax);
   }
-  // Move hot shards only in a round without other transfers, because the reported load does not reflect those yet.
+  // Move hot (CPU-intensive) shards only in a round without other transfers, because the reported load does not reflect
+  // those transfers yet.
   return isHot && round.actions.length === 0 ? yield* relieveHotHosts(round) : undefined;
 }
 
@@ -119,7 +123,8 @@ function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
 
 function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whyStopped>): Wait[] {
   const { ctx, total, groups, receivers } = round;
-  // Include hosts that have replicas but that placement rules keep from leading any shard. That is an imbalance too.
+  // Placement rules may keep a host with replicas from leading any shard. That is an imbalance too, so include such
+  // hosts in the counts.
   for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
   return [total, ...(groups.size > 1 ? groups.values() : [])]
     .flatMap(({ name, counts, tolerance, obstacles }): Wait[] => {
@@ -131,7 +136,8 @@ function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whySt
 }
 
 /**
- * Explains why running hosts that have replicas, but fewer than their share of the leaders, may not get more leaders.
+ * Finds the running hosts that have replicas but fewer than their share of the leaders, and explains why they are not
+ * allowed to get more.
  */
 function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): Wait[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {

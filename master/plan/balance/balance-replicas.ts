@@ -94,7 +94,7 @@ function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefi
   return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
 }
 
-/** Moves voters to hosts that fit the placement rules or the spread better. */
+/** Moves voters to hosts that fit the placement rules better, or that spread the shard over more failure domains. */
 function* improveSpread(
   ctx: PlanContext,
   recent: ReadonlyMap<ShardId, ShardMoveHistory>,
@@ -111,8 +111,8 @@ function* improveSpread(
 }
 
 /**
- * Returns the shards that may be badly spread, sorted by `compareByTableOrder`. With many shards, each round checks
- * only every n-th id, starting at an offset that depends on the seed.
+ * Returns the shards that may be badly spread over failure domains, sorted by `compareByTableOrder`. With many shards,
+ * each round checks only every n-th id, starting at an offset that depends on the seed.
  */
 function* patrol(ctx: PlanContext): SteppedComputation<readonly ShardId[]> {
   const { shards, nextShardId } = ctx.view.db;
@@ -176,8 +176,8 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
 }
 
 /**
- * Moves a follower of a hot shard to a less busy host, so that this host can lead the shard afterwards. The move is
- * made only if the hosts' numbers of replicas stay within the tolerance.
+ * Moves a follower of a hot (CPU-intensive) shard to a less busy host, so that this host can lead the shard afterwards.
+ * The move is made only if the hosts' numbers of replicas stay within the tolerance.
  */
 function moveFollowerOfHotShard(
   ctx: PlanContext,

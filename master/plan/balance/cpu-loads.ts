@@ -42,7 +42,8 @@ export class CpuLoads {
   }
 
   /**
-   * Estimates the shard's CPU use, by dividing its leader's host's CPU use among the shards led there by request rate.
+   * Estimates the shard's CPU use. The CPU use of the leader's host is divided among the shards that this host leads,
+   * in proportion to their request rates.
    */
   percentOf(led: ShardLeadership): number {
     const [{ hostId }, requests] = [led.leader, shardRequestRate(led)];
@@ -69,8 +70,8 @@ export class CpuLoads {
     if (percent < IDLE_PERCENT || there <= here) return false;
     if (percent >= HOT_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
     // On a slower machine the shard would cost more than estimated. So a host from which a hot shard was moved away
-    // takes no load from a less busy host. That cooldown is renewed for as long as balancing keeps trying to give it
-    // such load.
+    // takes no load from a less busy host. This lasts for a cooldown, which is renewed for as long as balancing keeps
+    // trying to give the host such load.
     const relieved = ["hostRelieved", to, this.#ctx.host(to)?.returnedMs] as const;
     if (memory.isCooling(relieved)) memory.startCooldown(relieved);
     return memory.isCooling(relieved);

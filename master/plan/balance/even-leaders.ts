@@ -59,7 +59,8 @@ export function* evenOutLeaderCounts(
 
 /**
  * A breadth-first search for the shortest chain of transfers that takes one leadership from the start host, and makes
- * the tally more even.
+ * the tally (the hosts' leader counts) more even. In a chain, host A passes a leadership to B, B passes another to C,
+ * and so on.
  */
 class ChainSearch {
   readonly #round: LeaderBalancingRun;
@@ -104,8 +105,9 @@ class ChainSearch {
 
   /**
    * Removes the hosts from `donors` from which a search would fail too. Call it only after a search without a length
-   * limit has failed. A host that this search has reached has no more leaders than the start host, and can reach no
-   * further hosts. So a search from there is hopeless, unless a chain can return to that host.
+   * limit has failed. A host that this search has reached has at most as many leaders as the start host, and can reach
+   * only hosts that this search has tried already. So a search from there is hopeless, unless a chain can return to
+   * that host.
    */
   dropHopeless(donors: Set<HostId>): void {
     for (const hostId of this.#reached.get(this.#tally)?.keys() ?? []) {
@@ -150,13 +152,15 @@ class ChainSearch {
   }
 
   /**
-   * Continues a chain that has evened out its group, but has left `keeper` with one leader too many in total. Either
-   * the keeper or a host with a higher total must now pass on a leadership of some group.
+   * Continues a chain of transfers that has evened out its group of shards (such as a keyspace). The chain ended at the
+   * host `keeper`, which now has one leader too many in total, counted over all groups. Either the keeper or a host
+   * with a higher total must now pass on a leadership of some group.
    */
   #continueInOtherGroups(chain: Chain, keeper: HostId): void {
     const { total, groups } = this.#round;
     this.#keepers.add(keeper);
-    // Skip the other hosts if an earlier keeper had a total at least as low, because it has already tried all of them.
+    // Skip the other hosts if an earlier keeper had a total at least as low, because the call for that keeper has
+    // already tried all of them.
     const others = total.count(keeper) < this.#lowestKeeperTotal ? [...total.counts.keys()] : [];
     this.#lowestKeeperTotal = Math.min(this.#lowestKeeperTotal, total.count(keeper));
     for (const hostId of [keeper, ...others.filter((other) => total.count(keeper) < total.harmlessBelow(other))]) {

@@ -23,8 +23,8 @@ import { factsIfMovable, mayMoveForBalance, type ShardMoveHistory, startMove } f
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
 /**
- * Once some move is possible, the search looks for a shard whose move also evens out its group (see
- * `createBalanceGroupNamer`). It tries this many groups, and this many shards of each.
+ * Once some move is possible, the search looks for a shard whose move also evens out the shard's group, such as its
+ * keyspace (see `createBalanceGroupNamer`). It tries this many groups, and this many shards of each.
  */
 const GROUP_TRIES = 8;
 /**
@@ -63,8 +63,8 @@ export class ReplicaBalancingRun {
     const labelsOf = sharedLabels(this.#hosts);
     const byCount = (a: HostRecord, b: HostRecord): number => this.#count(a) - this.#count(b);
     const sources = [...this.#hosts].sort(byCount);
-    // Exclude hosts whose disk is fairly full. Otherwise replicas that left a full disk would return, because the host
-    // now has few replicas.
+    // Exclude hosts whose disk is fairly full. Such a host may have few replicas because some were moved off its full
+    // disk, and balancing must not move them back.
     const targets = sources.filter(({ hostId }) => !this.#ctx.capacity.isAbove(hostId, DISK, "balance"));
     for (let from = sources.at(-1); from !== undefined; from = sources.at(-1)) {
       const action = yield* this.#moveFrom(from, this.#chooseTargets(from, targets, labelsOf));
@@ -163,8 +163,8 @@ export class ReplicaBalancingRun {
   }
 
   /**
-   * Finds a movable shard whose move also evens out its group. It begins with the group that is least even between the
-   * two hosts, relative to the group's size.
+   * Finds a movable shard whose move also evens out its group (its keyspace, or else its app) across the hosts. It
+   * begins with the group that is least even between the two hosts, relative to the group's size.
    */
   #findSpreadingCandidate(from: HostRecord, to: HostRecord): Candidate | undefined {
     const groups = [...this.#groupsOn(from.hostId)].map(([group, shardIds]) => {
@@ -226,8 +226,8 @@ export class ReplicaBalancingRun {
 }
 
 /**
- * True if the move does not worsen the shard's spread. This cheap first check rules out most moves between zones
- * without deriving the facts of the shard.
+ * True if the move does not worsen the shard's spread over failure domains. This cheap first check rules out most moves
+ * between zones without deriving the facts of the shard.
  */
 function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: HostId, to: HostId): boolean {
   const voters = [...(confirmed?.voters.values() ?? [])];

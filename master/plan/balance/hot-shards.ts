@@ -19,13 +19,13 @@ import type { LeaderBalancingRun } from "./leader-round.js";
 import type { ShardLeadership } from "./leader-tally.js";
 
 /**
- * A shard that moves the other way in exchange must have at most this fraction of the hot shard's requests. Requests
- * are compared instead of CPU use, because a slow machine would otherwise exchange equal shards with a fast machine
- * forever.
+ * When the leadership of a hot (CPU-intensive) shard moves, another leadership may move the other way in exchange. That
+ * other shard must have at most this fraction of the hot shard's requests. Requests are compared instead of CPU use,
+ * because a slow machine would otherwise exchange equal shards with a fast machine forever.
  */
 const EXCHANGE_SHARE_MAX = 0.25;
 
-/** A hot shard that cannot be led on a less busy host, because it has no voter there. */
+/** A hot (CPU-intensive) shard that cannot be led on a less busy host, because it has no voter there. */
 export interface BlockedHotShard {
   readonly shard: ShardRecord;
   /** The hosts that are less busy than the leader's host, the least busy first. */
@@ -61,8 +61,8 @@ export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<
 
 /**
  * Transfers the hot shard's leadership to `to`, and returns whether it did. If the numbers of leaders would become too
- * uneven, a shard with few requests must move the other way. So a host that is busy with something other than its
- * shards does not lose all its leaders.
+ * uneven, a shard with few requests must move the other way. Without this exchange, a host that is busy with something
+ * other than its shards would lose all its leaders.
  */
 function transferHotShard(round: LeaderBalancingRun, led: ShardLeadership, to: HostId): boolean {
   const { ctx, total } = round;

@@ -19,7 +19,10 @@ import { createBalanceGroupNamer } from "./balance-counts.js";
 import { CpuLoads } from "./cpu-loads.js";
 import { LeaderTally, type ShardLeadership } from "./leader-tally.js";
 
-/** Half of the default election timeout. An election needs at least two writes to the log, one after the other. */
+/**
+ * A log is slow if one write takes at least this long, which is half of the default election timeout. An election needs
+ * at least two writes to the log, one after the other, so it would time out.
+ */
 const SLOW_LOG_MS = 250;
 
 /** One round of leader balancing, with its leader counts and the transfers that it has requested. */
@@ -103,7 +106,7 @@ export class LeaderBalancingRun {
     if (ctx.memory.isCooling(["transferFailed", shard.shardId, to, ctx.host(to)?.returnedMs])) return "failed";
     if (shard.confirmed === undefined || ctx.isChanging(shard.shardId)) return "changing";
     // A member that was away may be receiving a snapshot without any operation. A new leader would restart that
-    // transfer.
+    // snapshot transfer, so keep the current one.
     if (leader.info.progress.some(({ copy }) => copy !== undefined)) return "changing";
     const facts = this.#facts.get(led) ?? shardFacts(ctx, shard, shard.confirmed);
     this.#facts.set(led, facts);

@@ -81,8 +81,8 @@ export class LeaderTally {
 
   /**
    * Returns a threshold: moving a leader from `from` to any host with a lower count does not make the tally less even.
-   * That is the case if the receiver has fewer leaders than `from`, or if both hosts stay within a fixed band around
-   * the mean that is as wide as the tolerance.
+   * That is the case if the receiver has fewer leaders than `from`. It is also the case if both hosts stay within a
+   * fixed band around the mean. The band is as wide as the tolerance.
    */
   harmlessBelow(from: HostId): number {
     const bandStart = Math.round(this.mean - this.tolerance / 2);

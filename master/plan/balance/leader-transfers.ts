@@ -22,7 +22,10 @@ import type { PlannedAction } from "../types.js";
 import type { Wait } from "../waits.js";
 import { isHostFaster } from "./slow-hosts.js";
 
-/** A step that wants the leadership to move first waits for at most this many times `retryMs`. */
+/**
+ * Some steps want the leadership to move before they run. They wait for that for at most `TRANSFER_RETRIES` ×
+ * `retryMs`.
+ */
 const TRANSFER_RETRIES = 4;
 
 /** Plans a leadership transfer if the leader's host is being taken out of use, or keeps failing. */

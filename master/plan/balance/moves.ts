@@ -20,6 +20,7 @@ export function hostsInService(ctx: PlanContext): HostRecord[] {
   return ctx.hosts.filter(({ hostId }) => isHostInService(ctx, hostId));
 }
 
+/** What balancing needs to know about the recent replica moves of one shard. */
 export interface ShardMoveHistory {
   /**
    * The hosts that the shard was recently moved away from, according to the history of operations. Balancing does not
@@ -35,8 +36,9 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHis
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
   /**
-   * The hosts that a later drain or repair has taken replicas from. Such a host has to be filled again, so it may also
-   * get back the shards that were once moved away from it.
+   * The loop visits the newest operations first. These are the hosts that a drain or repair has taken replicas from,
+   * later than the operation being visited. Such a host has to be filled again, so it may also get back the shards that
+   * were once moved away from it.
    */
   const emptied = new Set<HostId | undefined>();
   for (const operation of db.history.toReversed()) {
@@ -102,7 +104,8 @@ export function mayMoveMemberTo(ctx: PlanContext, facts: ShardFacts, oldMember: 
 
 /**
  * Like `mayMoveMemberTo`, but also refuses a move that puts the member on a machine with more of the shard's members,
- * including non-voting ones. Evening out the load does not justify that, whereas a nearly full host does.
+ * including non-voting ones. Such a move is acceptable to relieve a nearly full host, but not just to even out the
+ * load.
  */
 export function mayMoveForBalance(
   ctx: PlanContext,

@@ -12,6 +12,7 @@ export interface RetiredShardCounts {
   readonly leaders: ReadonlyMap<HostId, number>;
 }
 
+/** Counts each host's replicas and leaders of retired shards, which a split has replaced by two new shards. */
 export function retiredCounts(db: MasterView, current: CurrentReports): RetiredShardCounts {
   const [replicas, leaders] = [new Map<HostId, number>(), new Map<HostId, number>()];
   for (const { shardId } of db.splits.values()) {

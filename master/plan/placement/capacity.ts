@@ -33,7 +33,10 @@ export interface ResourceShortage {
 interface Account {
   readonly resource: Resource;
   readonly gauge: HostResourceUsage;
-  /** The total needs of the transfers that are planned or in flight: after they have finished, and at their peak. */
+  /**
+   * The total needs of the transfers that are planned or in flight: after they have finished (`restBytes`), and at
+   * their peak (`peakBytes`).
+   */
   restBytes: number;
   peakBytes: number;
   /** The size of the replicas that a forecast treats as already moved here. */
@@ -91,8 +94,8 @@ export class HostCapacity {
   }
 
   /**
-   * Counts a replica as already transferred. Forecasts assume that transfers run one by one, so their peaks do not add
-   * up.
+   * For forecasts: counts a replica as already transferred, with its final size. Forecasts assume that transfers run
+   * one by one, so the peak needs during the transfers do not add up.
    */
   assume(hostId: HostId, shardId: ShardId): void {
     for (const account of this.#accountsOf(hostId)) {

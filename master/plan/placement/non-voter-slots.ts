@@ -17,7 +17,7 @@ export interface NonVoterSlot {
   /** The name under which the slot appears in messages, such as `group read`. */
   readonly name: string;
   readonly filters: readonly HostFilter[];
-  /** The only host that can fill the slot; undefined = any host that matches the filters. */
+  /** The only host that can fill the slot, that is, run this member; undefined = any host that matches the filters. */
   readonly hostId: HostId | undefined;
 }
 
@@ -25,10 +25,11 @@ export interface NonVoterSlot {
 export interface NonVoterSlots {
   readonly wanted: number;
   readonly missing: readonly NonVoterSlot[];
-  /** Members that fill no slot. */
+  /** Members that fill no slot, which means that they are not wanted. */
   readonly surplus: readonly ReplicaId[];
 }
 
+/** Compares the shard's non-voting members with those that it should have. Each wanted member is called a slot. */
 export function matchNonVoterSlots(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterSlots {
   const slots = slotsOf(ctx, shard, m);
   const members = [...m.nonVotings].sort((a, b) => a[0] - b[0]);
@@ -60,9 +61,9 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
 }
 
 /**
- * True if a `cover` rule applies to the host, which requires that the host is in use. A host that joins or returns is
- * covered from then on. A host that has not reported to this master yet keeps its members, because it may only be slow
- * to start.
+ * True if a `cover` rule (a non-voting member on every matching host) applies to the host. That requires that the host
+ * is in use. A host that joins or returns is covered from then on. A host that has not reported to this master yet
+ * keeps its members, because it may only be slow to start.
  */
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;

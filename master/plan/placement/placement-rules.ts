@@ -173,13 +173,15 @@ export function matchesHostFilters(host: HostRecord, filters: readonly HostFilte
 }
 
 /**
- * Returns the value of the host's label. Without a label `region`, that key returns the host's region, if it has one.
+ * Returns the value of the host's label. If the key is `region` and the host has no such label, returns the host's
+ * region, if it has one.
  */
 export function labelOf(host: HostRecord, key: string): string | undefined {
   if (Object.hasOwn(host.labels, key)) return host.labels[key];
   return key === "region" && host.region !== "" ? host.region : undefined;
 }
 
+/** Formats host filters as they are written in a rule, such as `disk=ssd;gpu`. */
 export function filterText(filters: readonly HostFilter[]): string {
   return filters.map(({ key, value }) => (value === undefined ? key : `${key}=${value}`)).join(";");
 }

@@ -41,8 +41,8 @@ export interface PlacementRequest {
   /** If true, hosts that are silent or have only just returned are accepted too, unless they are not expected back. */
   readonly acceptsAbsent?: boolean;
   /**
-   * If true, the placement waits for a busy host with a better spread, however long that takes. It is set when the
-   * shard is fully replicated.
+   * If true, the placement waits for a busy host that would spread the shard over more failure domains, however long
+   * that takes. It is set when the shard is fully replicated.
    */
   readonly waitsForBetterSpread?: boolean;
   /** True if the shard lacks a healthy member. A host that has only just stopped failing is then accepted too. */
@@ -51,16 +51,18 @@ export interface PlacementRequest {
   readonly mark?: CapacityThreshold | "none";
 }
 
+/** Why no host was chosen for a new replica. */
 export interface PlacementFailure {
   readonly waits: readonly Wait[];
   /** True if the obstacle is temporary, so that the same hosts may accept the replica later. */
   readonly temporary: boolean;
-  /** The hosts that could take the replica, but are at their limit of incoming transfers. */
+  /** The hosts that the replica waits for, because they are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
   /** The resources for lack of which an otherwise suitable host was rejected. */
   readonly lacks?: readonly ResourceName[];
 }
 
+/** The result of choosing a host for a new replica: its location, or why no host can take it. */
 export type Placement = { readonly place: ReplicaLocation } | PlacementFailure;
 
 /** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
@@ -354,6 +356,7 @@ export function sharedDomainScore(ctx: PlanContext, hostId: HostId, others: read
   return score;
 }
 
+/** Scores the failure domains (machine, zone, region) that two hosts share. It is 0 if they share none. */
 export function sharedDomainScoreBetween(host: HostRecord, other: HostRecord | undefined): number {
   if (other === undefined) return 0;
   let score = 0;

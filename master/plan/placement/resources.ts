@@ -97,8 +97,8 @@ const LOG_DISK: Resource = {
 const { nearlyFull, relieved, planned } = HEAP_SHARES;
 const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, order: planned };
 /**
- * A safety factor: a shard's reported heap use may be outdated by up to 1/16, and the estimate itself may be too low by
- * another 1/16.
+ * A safety factor for the heap that a new replica needs: a shard's reported heap use may be outdated by up to 1/16, and
+ * the estimate itself may be too low by another 1/16.
  */
 const HEAP_ERROR = 9 / 8;
 /**

@@ -11,7 +11,7 @@ import { labelOf, matchesHostFilters, parseRules } from "./placement-rules.js";
 
 /**
  * A label over which voters should be spread. `least` is the number of voters that must share a value of the label even
- * in the best placement on the hosts in use.
+ * in the best placement on the hosts in use. For example, it is 2 for three voters in two zones.
  */
 interface Demand {
   readonly key: string;
@@ -19,6 +19,7 @@ interface Demand {
   readonly least: number;
 }
 
+/** Tracks the shards whose voters are not spread over machines, zones or other labels as well as they could be. */
 export class VoterSpreadTracker {
   /** Maps each badly spread shard to the label for which too many of its voters have the same value. */
   readonly crowded = new Map<ShardId, string>();

@@ -20,7 +20,10 @@ export interface Backlog {
   perHost: number;
 }
 
-/** Returns the wait that describes the queued repairs, if any. `max` is the current limit for the whole deployment. */
+/**
+ * Returns the `Wait` (an explanation for the status) that describes the queued repairs, if any. `max` is the current
+ * limit for the whole deployment.
+ */
 export function backlogWaits(ctx: PlanContext, backlog: Backlog, max: number): Wait[] {
   const { view, repairsOpen: running, repairsWeight } = ctx;
   const waiting = backlog.inAll + backlog.perHost;

@@ -47,8 +47,9 @@ export function canReuseOldMemberHost(ctx: PlanContext, old: MemberFacts | undef
 }
 
 /**
- * True if another host could take the operation's new replica. Set `excludeFailedTargets` for a transfer that is slow
- * but will finish, because a host that has recently failed as a target is no improvement on that.
+ * True if another host could take the operation's new replica. With `excludeFailedTargets`, hosts to which a transfer
+ * has recently failed do not count. Set it if the current transfer is slow but will finish, because such a host would
+ * be no improvement.
  */
 function hasOtherHost(
   ctx: PlanContext,

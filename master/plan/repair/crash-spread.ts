@@ -36,7 +36,8 @@ export function hostsCrashedByShard(ctx: PlanContext, { shard, voters }: ShardFa
 /**
  * True if the crashes seem to have followed the shard to the target of this transfer: the target entered a crash loop
  * during the transfer or soon after it, or died before its replica had caught up. A later death says nothing about the
- * shard, because preemptible machines die one after another. A transfer that never began cannot have caused a crash.
+ * shard, because preemptible cloud machines die one after another anyway. A transfer that never began cannot have
+ * caused a crash.
  */
 function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: ReplicaAddition): boolean {
   const host = ctx.host(to);

@@ -29,8 +29,8 @@ export function transferFromCutOffLeader(ctx: PlanContext, facts: ShardFacts): A
   const able = facts.voters.filter(
     (m) => m.hostId !== hostId && findMemberLeaderConcern(ctx, facts, m, "cutOff") === undefined,
   );
-  // The choice is random, because a voter may be lagging without the masters knowing it while its leader does not
-  // report.
+  // While the leader does not report, the masters cannot know which voters are lagging. So the choice is random, and
+  // repeated attempts can try different voters.
   const { shardId } = facts.shard;
   const best = able.filter((m) => leaderCandidatePenalty(ctx, facts, m, "cutOff") === 0);
   const choices = best.length === 0 || ctx.pick(shardId, LAST_CHOICE_EVERY, 1) === 0 ? able : best;

@@ -12,6 +12,7 @@ import type { Command, Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 
+/** Describes a request to a host. `buildHostRequestAction` adds the fencing token to it. */
 export interface HostRequestSpec {
   readonly hostId: HostId;
   readonly shardId: ShardId;

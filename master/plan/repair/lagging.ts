@@ -49,8 +49,8 @@ export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFac
 
 /**
  * The hosts to name in `status`, each with the peers to which its link has recently been broken. Either end of a broken
- * link may be at fault, because even a host that receives nothing may be a leader. So the host with the most broken
- * links is named first, and its peers are not named again for the same links.
+ * link may be at fault, the leader's as well as the member's: even a host that receives nothing may be a leader. So the
+ * host with the most broken links is named first, and its peers are not named again for the same links.
  */
 export function hostsWithBrokenLinks(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();

@@ -13,9 +13,13 @@ export interface OperationOutcome {
   readonly waiting: readonly Wait[];
 }
 
+/** The outcome for a shard whose operation has nothing to do and nothing to wait for in this pass. */
 export const IDLE_OUTCOME: OperationOutcome = { actions: [], doing: "", waiting: NO_WAITS };
 
-/** Returns an outcome with one action. If `action` is undefined, the outcome waits for the host's request limit. */
+/**
+ * Returns an outcome with one action. `action` is undefined if a request could not be built, and the outcome then says
+ * that it waits for the host's request limit.
+ */
 export function outcomeWithAction(action: PlannedAction | undefined, doing: string): OperationOutcome {
   if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };
   return { actions: [action], doing, waiting: NO_WAITS };

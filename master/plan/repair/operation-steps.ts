@@ -71,8 +71,8 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (facts.leader === undefined) return outcomeWithWaits(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
-  // Shard 0 records a failure against the replica of the current step. Advance past the removal first, so that the new
-  // replica is blamed and not the old one.
+  // Shard 0 records a failure against the replica of the current step. The current step is the removal of the old
+  // replica. So advance to the next step first, and the new replica is blamed instead.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
     const failure = buildFinishAction(ctx, { ...operation, step }, end.state, end.note);
@@ -176,9 +176,10 @@ function whyEnd(running: RunningOperation): OperationEnd | undefined {
 }
 
 /**
- * Cancels the operation if another voter or witness is lost, because only the replacement of a lost voter is urgent.
- * The next operation reuses the data that was already transferred. An operation is not canceled if it replaces a lost
- * voter itself, or if it has already removed its old voter or added its witness.
+ * Cancels the operation if another voter or witness is lost, so that the lost member can be dealt with first: a shard
+ * has one operation at a time, and only the replacement of a lost voter is urgent. The next operation reuses the data
+ * that was already transferred. An operation is not canceled if it replaces a lost voter itself, or if it has already
+ * removed its old voter or added its witness.
  */
 function cancelForLostVoter(
   facts: ShardFacts,
@@ -208,7 +209,8 @@ function whyNotMove(
   if (old === undefined && stepTargetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
-  // A move has no time limit, so it must not keep a repair waiting. The repair reuses the move's new member.
+  // A move has no time limit, so it must not keep a repair waiting. Cancel it if a voter needs to be replaced. The
+  // repair reuses the move's new member.
   const unhealthy = facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m));
   if (unhealthy !== undefined)
     return { state: "canceled", note: `replica ${unhealthy.replicaId} on ${unhealthy.hostId} is replaced first` };
@@ -263,7 +265,8 @@ function whyEndAfterPromotion(
   if (old === undefined) return undefined;
   const trouble = cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined || !old.live) return trouble;
-  // The removal that a canceled operation requested may have taken effect after this operation was opened.
+  // An earlier, canceled operation may have requested a removal that took effect after this operation was opened. The
+  // old voter is then no longer surplus.
   if (old.role === "voter" && facts.voters.length <= facts.shard.spec.voters && !mayRemoveBeforeReplacement(old))
     return { state: "canceled", note: "the shard no longer has a surplus voter" };
   const added = memberOf(facts, newMember);

@@ -22,7 +22,7 @@ import { transferWeight } from "./transfer-weight.js";
 const FAR = 10;
 /**
  * Each failed operation of the shard multiplies `FAR` by this factor. If the shard itself is the cause, every target is
- * slow, and the search for a faster target must come to an end.
+ * slow. The growing factor then brings the search for a faster target to an end.
  */
 const GROWTH = 4;
 /** The assumed speed of other hosts until a transfer has measured it. It is also the assumed speed of a slow disk. */
@@ -40,6 +40,7 @@ export interface Follower {
   readonly step: number | undefined;
 }
 
+/** Why a member's catch-up is not good enough: it has stalled, or is far slower than transfers to other hosts. */
 export type ProgressProblem =
   | { readonly kind: "stalled"; readonly forMs: number }
   | { readonly kind: "slow"; readonly bytesPerSecond: number; readonly othersPerSecond: number };
@@ -141,7 +142,8 @@ function keepsUp(
 
 /**
  * True if the member's position is expected to change. False while there is a known reason why it does not, for example
- * while the member restores a snapshot. A restore reports no progress, but it reports a fault if it fails.
+ * while the member restores a snapshot. A restore reports no progress. Waiting for it is safe, because it reports a
+ * fault if it fails.
  */
 function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);
@@ -159,8 +161,8 @@ export function checkProgress(
   const sizeBytes = sizeOf(follower);
   const limitMs = ctx.view.config.progressMs;
   const loadMs = isLoading ? (1_000 * sizeBytes) / ASSUMED_BYTES_PER_SECOND : 0;
-  // Bytes count as sent when they enter the socket buffers. If the sender has little bandwidth, every target appears
-  // stalled, so each failure of the shard doubles the timeout.
+  // Bytes count as sent when they enter the socket buffers, so the count does not advance while those drain. If the
+  // sender has little bandwidth, every target then appears stalled. So each failure of the shard doubles the timeout.
   const timeoutMs = limitMs * (furthestBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
   const forMs = ctx.nowMs - Math.max(gainedMs, excusedMs);
   if (forMs >= timeoutMs) return { kind: "stalled", forMs };

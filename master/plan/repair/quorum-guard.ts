@@ -9,6 +9,7 @@ import { makesNoProgress } from "../member-condition.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { QuorumGuardObstacle, QuorumGuardWait } from "../waits.js";
 
+/** One change of a shard's membership, which `checkQuorumForStep` checks before it is made. */
 export type MembershipStep =
   | { readonly kind: "addNonVoting" }
   /** A new witness counts towards the quorum size as soon as it is added, although it does not run yet. */

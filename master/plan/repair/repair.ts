@@ -41,6 +41,7 @@ import { checkQuorumForStep } from "./quorum-guard.js";
 import { lostVotingMembers, promotionRaisesQuorum } from "./replacement.js";
 import { restartInPlace } from "./stalled.js";
 
+/** What the repair checks have decided for a shard: the operation that it needs, or why none is opened now. */
 export type RepairDecision =
   | { readonly wantedOperation: WantedOperation }
   /** Why a needed operation cannot be opened now. The list is empty if the shard needs no operation. */
@@ -182,8 +183,9 @@ function evictionText(eviction: EvictionReason): string {
 }
 
 /**
- * Chooses the surplus voter to remove. In order of priority, it prefers a voter that is not live, is unhealthy, is not
- * the leader, improves the spread most by leaving, is on the host with the most replicas, and is the oldest.
+ * Chooses the surplus voter to remove. These criteria apply in order, each breaking the ties of the one before: the
+ * voter is not live; is unhealthy; is not the leader; improves the spread most by leaving; is on the host with the most
+ * replicas; is the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
   const rank = (m: MemberFacts): readonly number[] => {
@@ -256,8 +258,8 @@ function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOpe
   const { oldMember } = need;
   const placement = chooseHost(ctx, facts, need);
   if (!("place" in placement)) return fallBackWithoutHost(ctx, facts, oldMember, placement);
-  // If the only free host has just failed as a target, prefer the host of the old voter that has lost its data. Remove
-  // that voter first, so that its host becomes free.
+  // If the only free host is the one on which the last operation has just failed, prefer the host of the old voter that
+  // has lost its data. Remove that voter first, so that its host becomes free.
   const hasJustFailed = placement.place.hostId === facts.shard.failure?.hostId;
   if (hasJustFailed && oldMember && canReuseOldMemberHost(ctx, oldMember) && canRemoveFirst(facts, oldMember))
     return buildRemoval(facts, oldMember);
@@ -388,8 +390,9 @@ type Placed = Pick<MemberFacts, "hostId">;
  *
  * Invariant: the promotion does not break the placement rules for voters. Members of a group (`replica:…`) are never
  * chosen, because their hosts were selected for another purpose. No member is chosen while a free host would spread the
- * voters better: the new non-voting member could take that host, and no voter could move there any more. Among the
- * remaining candidates, the member that shares the fewest failure domains with the other voters is chosen.
+ * voters better. Otherwise the non-voting member that is added afterwards could take that host, and no voter could move
+ * there any more. Among the remaining candidates, the member that shares the fewest failure domains with the other
+ * voters is chosen.
  */
 export function chooseNonVoterToPromote(
   ctx: PlanContext,

@@ -60,7 +60,8 @@ export function stepToTake(
 function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
   if (old.lost) return true;
   if (old.condition === "running") return false;
-  // The voter runs and its host has no fault, so the leader's own network link may be why the leader does not hear it.
+  // The voter runs and its host has no fault. The leader does not hear it, but the cause may be the leader's own
+  // network link, so the voter does not count as gone.
   if (old.condition === "unconfirmed" && old.eviction === "lagging") return false;
   const { memberSilentMs } = ctx.view.config;
   const timers = ctx.memory.member(shard.shardId, old.replicaId);

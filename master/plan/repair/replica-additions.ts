@@ -39,6 +39,7 @@ const SAMPLE_AGE = 6;
 /** A host is avoided for this many times `downMs` after its first failure as a target. */
 const AVOIDED_FIRST = 4;
 
+/** A summary of the recent and open operations that add a replica, and of what they show about their target hosts. */
 export class ReplicaAdditions {
   readonly streams: Stream[] = [];
   readonly samples: Sample[] = [];

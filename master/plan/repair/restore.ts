@@ -139,8 +139,8 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return outcomeWithAction(buildFinishAction(ctx, operation, "canceled", "a member with data is back"), doing);
   }
   if (loss.allLost === undefined) return outcomeWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
-  // An abandoned restore may have created its replica after all, and that host may return. Skip one lineage per
-  // failure, so that the old and the new replica never share a lineage.
+  // An earlier, abandoned restore may have created its replica after all, and that replica's host may return. Skip one
+  // lineage number per failure, so that the old and the new replica never share a lineage.
   const { failure } = facts.shard;
   const skipped = failure !== undefined && isAbandonedRestoreFailure(failure.reason) ? failure.count : 0;
   return requestCurrentStep({ ctx, facts, operation, doing }, hostId, replicaId, {

@@ -34,8 +34,8 @@ export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
 }
 
 /**
- * Returns a wait that tells the operator after how long a stalled or slow member will be replaced. The result is empty
- * if there is no such member, or if it is already being replaced.
+ * Returns a `Wait` (an explanation for the status) that tells the operator after how long a stalled or slow member will
+ * be replaced. The result is empty if there is no such member, or if it is already being replaced.
  */
 export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
@@ -54,10 +54,13 @@ export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberF
   return { kind: "newcomerNotApplied", replicaId: newMember.replicaId, index: trouble.lastIndex };
 }
 
-/** The result of `restartInPlace`: the request to the member's host, if one is sent now, and the wait to show. */
+/**
+ * The result of `restartInPlace`: the request to the member's host, if one is sent now, and the explanation for the
+ * status.
+ */
 export interface Restart {
   readonly action: PlannedAction | undefined;
-  /** The wait to show. It says what is done instead of a replacement, or what an operator can do. */
+  /** The explanation for the status. It says what is done instead of a replacement, or what an operator can do. */
   readonly wait: Wait;
 }
 
@@ -71,7 +74,7 @@ export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: Memb
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
   // Restart only one member at a time. A member whose restart has only just been requested is still live in the
-  // reports, so `margin` is too high.
+  // reports, so `margin` (the live voting members beyond the quorum) is too high.
   const { shardId } = facts.shard;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
   const other = facts.members.find(

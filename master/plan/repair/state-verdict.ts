@@ -16,6 +16,10 @@ export interface ReplicaStateHash {
   readonly why: string;
 }
 
+/**
+ * The result of comparing the state hashes of a shard's replicas. "diverged": some replicas differ from an agreeing
+ * majority. "poisoned": they differ, and no majority agrees.
+ */
 export interface StateHashVerdict {
   readonly kind: "equal" | "unchecked" | "diverged" | "poisoned";
   /** The replicas that differ from the majority. Empty unless `kind` is "diverged". */

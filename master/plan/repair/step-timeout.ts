@@ -7,6 +7,7 @@ import type { Operation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 
+/** The final state of an operation, with a note that says why it ended. */
 export interface OperationEnd {
   readonly state: "done" | "canceled" | "failed";
   readonly note: string;

@@ -34,6 +34,7 @@ export interface Survivor {
   readonly commit: Index;
 }
 
+/** A member that a recovery counts as lost, with the reason in `why`. */
 export interface LostMember {
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;

@@ -35,9 +35,9 @@ import { expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf, splitWei
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
- * Operators are warned about shards of at least this weight (see `splitWeightOf` in pause.ts). `--shards auto` splits
- * shards before that. At nearly twice this weight, a split pauses the shard for so long that it needs the operator's
- * consent.
+ * Operators are warned about shards of at least this weight (a size in bytes, see `splitWeightOf` in pause.ts).
+ * `--shards auto` splits shards before that. At nearly twice this weight, a split pauses the shard for so long that it
+ * needs the operator's consent.
  */
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
@@ -161,8 +161,8 @@ function densityOf({ weight, slots }: Part): number {
 
 /**
  * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. Keys
- * are spread evenly over the slots, so the median size per slot of the other shards shows how much of this shard
- * consists of ordinary objects.
+ * are spread evenly over the slots (the hash buckets that shards own). So the other shards' median size per slot, times
+ * this shard's number of slots, estimates how much of this shard consists of ordinary objects.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);
@@ -185,7 +185,8 @@ function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Pa
   const early = lasting.length > parts.length ? undefined : ({ kind: "newHost", calmMs } as const);
   const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : ({ kind: "window" } as const);
   const reason = `there are ${hosts.length} hosts for ${pluralize(parts.length, "shard")}`;
-  // Ranges that are as equal as possible can still differ by one slot, so those count as the widest too.
+  // Ranges that are as equal as possible can still differ by one slot. So a range that is one slot narrower counts as
+  // the widest too.
   const widest = Math.max(...parts.map(({ slots }) => slots)) - 1;
   return parts
     .filter(({ slots }) => slots >= widest)
