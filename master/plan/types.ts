@@ -22,7 +22,10 @@ export interface PlanConfig {
   readonly retryMaxMs: number;
   /** Number of attempts after which a step fails its operation. Removals are retried without limit. */
   readonly attemptsMax: number;
-  /** A member that makes no progress for this long is given up, if another host can take it (repair/progress.ts). */
+  /**
+   * The masters give up on a member that makes no progress for this long, if another host can take its replica
+   * (repair/progress.ts).
+   */
   readonly progressMs: number;
   /** A catch-up whose position does not change at all for this long fails, even if no other host is free. */
   readonly catchUpStallMs: number;
@@ -53,6 +56,7 @@ export interface PlanConfig {
 /** Even with the shortest `downAfter`, a busy host needs some seconds to start a replica and receive its first bytes. */
 const PROGRESS_MS_MIN = 10_000;
 
+/** Builds the planner's durations and limits. Most durations follow from the timing of the failure detector. */
 export function derivePlanConfig(timing: DetectTiming): PlanConfig {
   return {
     timing,
@@ -100,7 +104,10 @@ export interface PlanView {
    * The shards to check (see dirty-shards.ts), sorted by `compareByTableOrder`. If undefined, all shards are checked.
    */
   readonly shardsToCheck?: readonly ShardId[] | undefined;
-  /** `Plan.waiting` of the last plan. It must be passed with `shardsToCheck`, which leaves these shards out. */
+  /**
+   * The shards that were only waiting in the last plan (`Plan.waiting`). `shardsToCheck` leaves these shards out, so
+   * this field must be passed whenever `shardsToCheck` is.
+   */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
   /**
    * If not empty, the reason why this master only observes and records, and sends no requests (see BootstrapGuard in
@@ -110,7 +117,8 @@ export interface PlanView {
   /** Wall-clock time at which the current window for balancing ends. Infinity: balancing is always allowed. */
   readonly balanceUntilMs: number;
   /**
-   * The error replies from hosts, by request id. They only explain a status: no reply ever proves that a step is done.
+   * The error replies from hosts, by request id. They only explain a status. A host's reply never proves that a step of
+   * an operation is done.
    */
   readonly refusals: ReadonlyMap<string, HostResult>;
   /** For each shard, the replica that an operator has asked to become its leader. Default: none. */
@@ -138,6 +146,7 @@ export interface PlanView {
   readonly wallClockMs: number;
 }
 
+/** One thing that the planner wants done: a command for shard 0, or a request to a host. */
 export type PlannedAction =
   /** A command to propose to shard 0. */
   | { readonly kind: "commit"; readonly shardId: ShardId; readonly command: Command; readonly reason: string }
@@ -150,6 +159,7 @@ export type PlannedAction =
       readonly reason: string;
     };
 
+/** The condition of a shard, as the planner classifies it. */
 export type ShardHealth =
   /** The wanted number of members is live and caught up, and there is nothing to do. */
   | "healthy"
@@ -210,7 +220,7 @@ export interface RepairQueueEntry {
   readonly busyHosts: readonly HostId[] | undefined;
 }
 
-/** The result of the last check of a shard that only waits. */
+/** A shard for which the planner can do nothing but wait, with the result of the planner's last check of it. */
 export interface WaitingShard {
   readonly status: ShardStatus;
   readonly checkedMs: number;
@@ -230,6 +240,7 @@ export interface ShardExplanationLine {
   readonly text: string;
 }
 
+/** The result of one planning pass: the actions to carry out, the reasons for waiting, and the status of the shards. */
 export interface Plan {
   readonly actions: readonly PlannedAction[];
   readonly notDone: readonly WaitsForShard[];
@@ -249,8 +260,8 @@ export interface Plan {
   /** Shards that only wait. They are not in `open`; shard-checks.ts decides when they are checked again. */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
-   * The input of FailureDetector.onCoverage: the number of existing shards, and how many of them have a leader in a
-   * current report.
+   * `shards` is the number of existing shards, and `led` counts those that have a leader in a current report. Both are
+   * passed to `FailureDetector.onCoverage`.
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;

@@ -4,9 +4,10 @@
  *
  * "Presumed" distinguishes a gap in the reports from a failure. When a NATS server exits, hosts and masters reconnect
  * at different moments, and for a few seconds reports are missing while every shard still serves. A broken link can
- * block reports for much longer. Then the API probes, and the members that still report, show what is running.
+ * block reports for much longer. Two other sources then show what is running: the masters' probes of the hosts' API
+ * ports, and the members that still report.
  *
- * Invariant: a presumed leader or quorum only keeps a shard from being shown as failed, and a replica from being
+ * Invariant: a presumed leader or quorum has only two effects. The shard is not shown as failed, and a replica is not
  * abandoned. No action relies on a host that does not report.
  */
 import type { WriteRefusal } from "../../shared/types/capacity.js";
@@ -31,8 +32,8 @@ export type Certainty = "confirmed" | "presumed" | "lost";
 /** The assessment of a shard's leader, quorum, acceptance of writes, and spread. */
 export interface ShardVerdict {
   /**
-   * The leader is "confirmed" if a current report shows it with the confirmed membership. Only a confirmed leader is
-   * asked to make a change.
+   * The leader is "confirmed" if a current report shows it, and it has the membership that the masters have recorded
+   * (`ShardRecord.confirmed`). Only a confirmed leader is asked to make a change.
    */
   readonly leader: Certainty;
   /** The host of a presumed leader whose own report is missing. */
@@ -65,6 +66,7 @@ interface Evidence {
   readonly quorum: number;
 }
 
+/** Assesses a shard's leader and quorum, whether it accepts writes, and whether its voters are well spread. */
 export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
   const { shard, leader } = evidence;
   const awaitedHostId = leader === undefined ? unheardLeader(ctx, shard) : undefined;
@@ -132,8 +134,8 @@ export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
 }
 
 /**
- * Returns the member's state as its silent host gave it in the answer to an API probe. Undefined unless the host has
- * answered, has the member's data, and runs the member.
+ * When a host sends no reports, the masters probe its API port. Returns the member's state from the answer to that
+ * probe. Undefined unless the host has answered, has the member's data, and runs the member.
  */
 export function replicaFromApiProbe(ctx: PlanContext, shard: ShardRecord, member: Placed): RunningReplica | undefined {
   const { replicaId, hostId } = member;
@@ -174,8 +176,8 @@ function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined
 }
 
 /**
- * Returns the host of a leader that was elected after that host's last report, provided that the member with the
- * highest term follows this leader.
+ * Finds a leader that was elected so recently that its own host's last report does not show it as the leader, and
+ * returns that host. The evidence is that the member with the highest term follows this leader.
  *
  * A report can also be sent in the middle of a leader transfer: the old leader already has the next term, but knows no
  * leader yet. The old leader still counts as the leader while another member's report names it, unless the old leader
@@ -193,9 +195,10 @@ function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostI
 }
 
 /**
- * Returns the host of the last reported leader, if that host's reports are missing and no reporting member has stopped
- * following the leader. While the host is being probed, only a member with a later term counts as evidence against the
- * leader, because a member that cannot reach its leader may itself be cut off.
+ * Presumes that the last reported leader still leads although its host's reports are missing, and returns that host.
+ * Returns undefined if a reporting member has stopped following the leader. While the host is being probed, only a
+ * member with a later term counts as evidence against the leader, because a member that cannot reach its leader may
+ * itself be cut off.
  */
 function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const mayRun = (id: HostId): boolean => ctx.current.has(id) || ctx.host(id)?.unheard === true || isAsked(ctx, id);
@@ -234,7 +237,8 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     return "presumed";
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
-    // A leader that is cut off reports its members as unreachable, although they may have elected another leader.
+    // A "down" member counts if it answers a probe. A leader that is cut off reports its members as unreachable,
+    // although they may be running and may have elected another leader.
     if (member.condition === "down") return replicaFromApiProbe(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
     if (ctx.host(member.hostId)?.apiProbe?.kind === "pending") return true;

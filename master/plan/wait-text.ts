@@ -43,9 +43,10 @@ function renderer<T extends { readonly kind: string }>(texts: Texts<T>): (value:
   };
 }
 
+/** Describes a list of reasons why the planner waits, as one string in which semicolons separate them. */
 export function waitsText(waits: readonly Wait[]): string {
-  // Omit that a replica lags while it is being copied. It always lags then, and the transfer's progress says by how
-  // much.
+  // If a replica is receiving its data, leave out the wait which says that it lags. Such a replica always lags, and the
+  // wait about the transfer already says by how much.
   const copiedId = waits.find((wait) => wait.kind === "copy")?.replicaId;
   const isImplied = (wait: Wait): boolean =>
     wait.kind === "memberNotLive" &&
@@ -183,7 +184,9 @@ const WAITS: Texts<Wait> = {
   finding: ({ text }) => text,
 };
 
+/** Every value that the `kind` of a `Wait` can have. */
 export const WAIT_KINDS: readonly string[] = Object.keys(WAITS);
+/** Returns the sentence that describes one reason why the planner waits. */
 export const waitText = renderer(WAITS);
 
 const NO_LEADER = {
@@ -227,6 +230,7 @@ function roughly(ms: number): string {
   return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : spanText(ms);
 }
 
+/** Describes for how many of a new shard's voters a host was found, and why the others have none. */
 export function shortageText({ placed, voters, waits }: HostShortage): string {
   return `${placed} of ${pluralize(voters, "voter")} placed; ${waitsText(waits)}`;
 }
@@ -284,6 +288,7 @@ const preparationText = renderer<AwaitedSplitStep>({
   replica: ({ replicaId, shardId, hostId }) => `waiting for replica ${replicaId} of shard ${shardId} on ${hostId}`,
 });
 
+/** Returns the phrase that names the shards into which a shard was split. */
 export function wasSplitText(children: readonly ShardId[]): string {
   return `it was split into shards ${children.join(" and ")}`;
 }
@@ -347,6 +352,7 @@ const REPLICA_BALANCE_TEXTS: Readonly<Record<ReplicaBalanceObstacle, string>> = 
   moveLimit: "other shards are about to move",
 };
 
+/** Describes why no replica is moved away from a nearly full host. */
 export function reliefObstaclesText(obstacles: readonly ReliefObstacle[]): string {
   return obstacles.map(reliefObstacleText).join("; ");
 }
@@ -364,6 +370,7 @@ const reliefObstacleText = renderer<ReliefObstacle>({
   moveLimit: MOVE_LIMIT,
 });
 
+/** Describes why a replica cannot be moved to a host. */
 export const moveObstacleText = renderer<MoveObstacle>({
   unsafe: ({ guard }) => waitText(guard),
   manualWitness: "it is a witness that was added by hand",
@@ -379,6 +386,7 @@ export const moveObstacleText = renderer<MoveObstacle>({
   failed: ({ reason }) => `the last operation failed (${reason})`,
 });
 
+/** Describes why a member cannot be made the leader. */
 export const leaderTransferObstacleText = renderer<LeaderTransferObstacle>({
   notLive: ({ condition, match }) => (condition === "running" ? `it ${lagText(match)}` : `it is ${condition}`),
   trouble: ({ evidence }) => `it is ${evidence}`,
@@ -399,6 +407,7 @@ const moduleStepText = renderer<BlockedPlannerModuleStep>({
   lead: ({ hostId, obstacle }) => `the leader on ${hostId}: ${leaderTransferObstacleText(obstacle)}`,
 });
 
+/** Describes why a split does not begin. */
 export const splitObstacleText = renderer<SplitObstacle>({
   featureLevel: () => {
     const level = FEATURES.beginSplit;

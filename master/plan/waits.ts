@@ -54,10 +54,11 @@ type PlannerWait =
 
 /** A wait because a keyspace needs a split for `reason`, but `obstacle` prevents it. */
 export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obstacle: SplitObstacle }>;
+/** The reason for waiting when an operator has suspended the automatic changes to a shard (`shard hold`). */
 export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
- * A wait because a membership change would endanger the quorum. `blocked` is the operation that cannot be opened. It is
- * undefined if a step of an open operation waits.
+ * A wait because a membership change would endanger the quorum. If the change needs a new operation, `blocked` says
+ * what that operation would do. It is undefined if the change is a step of an operation that is already in progress.
  */
 export type QuorumGuardWait = Case<
   "quorumGuard",
@@ -111,6 +112,7 @@ type Finding = Case<
   { about: "wanted" | "trouble" | "refusal" | "lag" | "rule" | "slowHost" | "isolatedHost"; text: string }
 >;
 
+/** Creates a note about a shard that is shown among its reasons for waiting, but delays nothing. */
 export function createFindingNote(about: Finding["about"], text: string): Wait {
   return { kind: "finding", about, text };
 }
@@ -129,13 +131,14 @@ export interface HostRejectionCount {
   readonly hosts: number;
 }
 
-/** Hosts were found for only some of a new shard's voters. */
+/** Describes a new shard for which there are too few hosts: only `placed` of its `voters` have got one. */
 export interface HostShortage {
   readonly placed: number;
   readonly voters: number;
   readonly waits: readonly Wait[];
 }
 
+/** Why a membership change is not safe for the shard's quorum at the moment. */
 export type QuorumGuardObstacle =
   | Case<"noLeader" | "noLiveVoter" | "lastVoter">
   | Case<"noQuorum", { live: number; quorum: number }>
@@ -152,6 +155,7 @@ export type InitialMemberState =
   | Case<"hostSilent", { state: HostState }>
   | Case<"faulty" | "isolated", { evidence: string }>;
 
+/** One of the members with which a new shard is created, and why it does not count as running yet. */
 export interface InitialMember extends Replica {
   readonly state: InitialMemberState;
 }

@@ -3,6 +3,7 @@ import { explainFailedTargetHosts, type PlanView } from "../plan/index.js";
 
 const NAMED_MAX = 5;
 
+/** The numbers of hosts that keep failing or are avoided, with lines that describe them for operators. */
 export interface HostFaults {
   /** Number of hosts whose replicas are replaced because they keep failing. */
   readonly failing: number;

@@ -34,6 +34,7 @@ export interface MethodRunStats extends MethodName, RunCounts {
   perSecond: number;
 }
 
+/** Statistics about the objects of one keyspace, added up from the reports of the hosts. */
 export interface KeyspaceObjectStats extends KeyspaceSummary {
   /** The last reports of the hosts that are up. */
   readonly reports: readonly KeyspaceReport[];
@@ -71,6 +72,7 @@ export function runsPerSecondOf(runs: number, { windowMs }: KeyspaceReport): num
   return (1_000 * runs) / Math.max(windowMs, 1_000);
 }
 
+/** Adds up the number that `read` returns for each item. */
 export function sumOf<T>(items: readonly T[], read: (item: T) => number): number {
   return items.reduce((sum, item) => sum + read(item), 0);
 }

@@ -33,7 +33,8 @@ export function networkNotes(hosts: Iterable<Pick<HostView, "hostId" | "fresh" |
 const NAMED_MAX = 5;
 
 /**
- * Returns warnings about hosts that report, but lose messages to or from peers. `hosts` pairs each with those peers.
+ * Returns warnings about hosts that report to the masters, but lose messages to or from other hosts. Each item of
+ * `hosts` is the id of such a host, with the peers whose messages are affected.
  */
 export function brokenLinkNotes(hosts: Iterable<readonly [string, readonly string[]]>): string[] {
   return [...hosts].slice(0, NAMED_MAX).map(([hostId, peers]) => {

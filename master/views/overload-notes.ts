@@ -19,6 +19,7 @@ export function overloadNotes(view: PlanView): string[] {
   return [...lines.slice(0, NAMED_MAX), ...more];
 }
 
+/** Describes the symptoms of an overloaded host, and names the shards that cause the load. */
 export function describeOverload({ db }: PlanView, { rejectedPerSecond, busyPercent, shardIds }: HostOverload): string {
   const nameOf = (shardId: ShardId): string => {
     const name = db.shards.get(shardId)?.spec.name;

@@ -66,6 +66,7 @@ interface Schedule {
   readonly dueAtMs: number;
 }
 
+/** Summarizes the last backup, the running one and the schedule, and says whether they need an operator's attention. */
 export function backupStatus(history: BackupHistory, schedule: Schedule | undefined, nowMs: number) {
   const { running, last, lastComplete } = history;
   const hasFailed = last !== undefined && last.error !== "";
@@ -113,7 +114,8 @@ interface Holder {
 
 /**
  * Summarizes when the certificates of the masters and hosts expire. At least one of `holders` must have an `expiry`.
- * Each holder has its own copy of the CA certificate, and the copy that expires first is reported.
+ * Each master and host also has its own copy of the CA certificate. Of these copies, the one that expires first is
+ * reported.
  */
 export function certificateStatus(holders: readonly Holder[], nowMs: number) {
   const entry = (holder: string, expiresAtMs: number) => ({

@@ -99,6 +99,7 @@ export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
   return shardOf(view, shard, { ...stateOf(view, shard, plannedOf(plan, shardId)), reason });
 }
 
+/** The number of shards in each state. */
 export type ShardCounts = Readonly<Record<ShardState, number>>;
 
 /** Number of shards in each state, from the latest plan, which contains all shards that are not healthy. */
@@ -117,7 +118,10 @@ export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<Sha
   return counts;
 }
 
-/** Counts the shards that are not deleted. A shard that a split has retired counts only while it is not healthy. */
+/**
+ * Counts the shards that are not deleted. A shard that was split is "retired": its two new shards have its objects. It
+ * counts only while it is not healthy.
+ */
 export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
   const resting = [...db.splits.values()].filter(({ shardId }) => {
     const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";

@@ -51,6 +51,7 @@ interface StatusContext {
   readonly why: string;
 }
 
+/** Builds a master's reply to the status request. The figures about hosts and shard health need a leading master. */
 export function statusOf(master: Master, version: string, { leading, counts, capacity, why }: StatusContext) {
   const { deploymentId, bus, timing, mutualTls, controlSignatures = "accept" } = master.options;
   const { replicaId } = master;
@@ -146,6 +147,7 @@ function stateOf(view: PlanView, record: HostRecord): string {
   return (view.detector.hosts.get(record.hostId)?.state ?? "Unknown").toLowerCase();
 }
 
+/** Returns the admin API's messages for all hosts, sorted by Raft address. */
 export function hostList(view: PlanView) {
   const hosts = toHostMessages(view, [...view.db.hosts.values()]);
   hosts.sort((a, b) => (a.raftAddress < b.raftAddress ? -1 : 1));
@@ -196,8 +198,9 @@ function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLo
 }
 
 /**
- * Subtracts the leaders of shards that a split has retired. They only forward calls and balancing does not count them,
- * so the host list would otherwise look uneven.
+ * Removes the leaders of retired shards from a host's leader count. A shard is retired once it has been split, and then
+ * only forwards calls. Balancing does not count these leaders, so with them the counts in the host list would look
+ * uneven.
  */
 function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
   return { ...load, leaders: Math.max(0, load.leaders - retiredLeaders) };
@@ -280,6 +283,7 @@ interface OperationFilter {
   readonly shardId: number;
 }
 
+/** Returns the admin API's messages for the operations that match the filter, sorted by id. */
 export function operationList(view: PlanView, plan: Plan, filter: OperationFilter) {
   const open = [...view.db.operations.values()];
   const all = filter.includeFinished ? [...view.db.history, ...open] : open;
@@ -317,6 +321,7 @@ export function operationDetailText(plan: Plan, operation: Operation): string {
   return waitsText(status?.waits ?? []) || operation.note;
 }
 
+/** Returns one page of the masters' event log, as messages of the admin API. */
 export function eventList(view: PlanView, request: { readonly after: number; readonly limit: number }) {
   const limit = request.limit === 0 ? EVENTS_MAX : Math.min(request.limit, EVENTS_MAX);
   const events = view.db.events.filter((event) => event.sequence > request.after);

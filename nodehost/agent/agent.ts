@@ -9,6 +9,7 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { followsClosely, isConnecting } from "../../shared/types/report-rows.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 
+/** The dependencies and the report interval of a `MasterAgent`. */
 export interface AgentOptions {
   readonly client: IMasterClient;
   readonly url: string;
@@ -28,7 +29,7 @@ export interface AgentOptions {
 
 /**
  * Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval after
- * the last `poke`. It also applies while the host is connecting to a new peer.
+ * the last request of the masters (`poke`). It also applies while the host is connecting to a new peer.
  */
 const STARTING_MS = 200;
 /**
@@ -42,6 +43,7 @@ const TRANSFERS = { pollMs: 100, max: 16 };
  */
 const PAUSE = { fromReplicas: 250, msPerReplica: 0.04, maxMs: 500 };
 
+/** Runs on a host: sends the host's reports to the masters, and starts the requests that they send back. */
 export class MasterAgent {
   readonly #options: AgentOptions;
   #timer: TimerHandle | undefined;
@@ -161,7 +163,8 @@ export class MasterAgent {
 
   /**
    * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
-   * connecting to a new peer. No request of the masters triggers a report when these happen.
+   * connecting to a new peer. Neither event is the end of a request of the masters, so nothing else would trigger an
+   * early report.
    */
   #reportAgainIfStarting({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;
@@ -214,8 +217,9 @@ export class MasterAgent {
 }
 
 /**
- * True if the replica takes part in a snapshot transfer: it waits for its first data, or it leads a shard in which a
- * non-voting member is still catching up and has responded within `heardMs`.
+ * True if the replica takes part in a snapshot transfer, as the receiver or as the sender. It is the receiver if it
+ * waits for its first data. It is the sender if it leads a shard in which a non-voting member is still catching up, and
+ * that member has responded within `heardMs`.
  */
 function hasTransfer(row: ClusterInfo, heardMs: number): boolean {
   if (row.pending) return row.fault === "";

@@ -75,8 +75,8 @@ export async function awaitDeployment(
 }
 
 /**
- * A placeholder for the host while it is being opened, because a client cannot be created without one. The masters do
- * not know the host yet, so they have no requests for it.
+ * Returns a placeholder for a host that is still being opened, because a master client cannot be created without a
+ * host. The masters do not know the host yet, so they have no requests for it.
  */
 function hostToBe(hostId: HostId): MasterClientHost {
   const { code, message: detail } = new OpError("DL_ERR_WARMING_UP", "the host is being opened");

@@ -5,6 +5,7 @@
 import type { DiskSpace, Files } from "../../shared/files/port.js";
 import type { DataPlace } from "../datadir/data-paths.js";
 
+/** The disk space that a host reports: that of its data disk or of its log disk, whichever has fewer free bytes. */
 export interface ReportedSpace extends DiskSpace {
   /**
    * The space of the data disk, which stores received snapshots. Set only if the other fields describe the log disk.
@@ -12,6 +13,7 @@ export interface ReportedSpace extends DiskSpace {
   readonly data?: DiskSpace;
 }
 
+/** Measures the free space of a host's data disk and log disk. */
 export class DiskSpaceMeter {
   readonly #files: Files;
   readonly #place: DataPlace;

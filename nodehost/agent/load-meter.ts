@@ -7,9 +7,13 @@ import type { ClusterInfo, HostLoad } from "../../shared/types/control.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 
+/** The moving averages of a host's log write time, event loop delay, CPU use and proposal latency. */
 export type HostLoadAverages = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
 
-/** Returns the number of proposals that this host has answered since its start, and the sum of their latencies. */
+/**
+ * A function that returns the number of proposals that this host has answered since its start, and the sum of their
+ * latencies.
+ */
 export type ReadProposalLatencyTotals = () => { readonly count: number; readonly sum: number };
 
 const SAMPLE_MS = 500;
@@ -23,6 +27,7 @@ const FORGET_SAMPLES = 120;
  */
 const RATE_MS_MIN = 1_000;
 
+/** Samples the load of this host periodically, and keeps the averages for its reports. */
 export class LoadMeter {
   readonly #env: Pick<Env, "now" | "timers" | "cpuMs">;
   readonly #logDb: Pick<LogDb, "metrics" | "appendAgeMs">;
@@ -67,7 +72,10 @@ export class LoadMeter {
     this.#timer?.cancel();
   }
 
-  /** Returns the current averages. A disk write in progress counts with its age, so that a hanging disk is reported. */
+  /**
+   * Returns the current averages. `diskWriteMs` is at least the time for which the current log write has been running.
+   * A hanging disk is thus reported although no write finishes.
+   */
   effort(): HostLoadAverages {
     const diskWriteMs = Math.max(this.#diskWriteMs ?? 0, this.#logDb.appendAgeMs());
     return {

@@ -8,6 +8,7 @@ import type { ReplicaKey } from "../logdb/port.js";
 
 const MACHINES_PER_REFRESH = 8;
 
+/** A cache of the sizes that the on-disk state machines of this host have on disk. */
 export class StateMachineSizeCache {
   readonly #directories: Pick<StateMachineDirectories, "sizeBytes">;
   /** The cached size of each state machine. The order of the map is the order in which `refresh` reads them next. */
@@ -26,7 +27,7 @@ export class StateMachineSizeCache {
   }
 
   /**
-   * Reads again the sizes that have been cached the longest. A state machine whose size cannot be read is dropped from
+   * Updates the few oldest sizes in the cache from the disk. A state machine whose size cannot be read is dropped from
    * the cache until `of` asks for it again.
    */
   async refresh(): Promise<void> {

@@ -10,6 +10,7 @@ import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
 import type { MasterLink } from "../api/options.js";
 import { discoverDeployment, NatsMasterClient, type NatsMasterClientOptions } from "./nats-master-client.js";
 
+/** A host's connection to its masters, from which it creates master clients. */
 export interface MasterConnection {
   /** The `url` argument for the client's methods: the configured NATS servers, or "" if there are none. */
   readonly url: string;
@@ -27,6 +28,7 @@ export interface MasterBusOptions {
   readonly name: string;
 }
 
+/** Prepares a host's connection to its masters. Connects to NATS, unless `link` provides a bus or a custom client. */
 export function connectMasters(link: MasterLink, { env, name, mutualTls }: MasterBusOptions): MasterConnection {
   const { nats = [], client, controlSignatures: signatures } = link;
   const servers = isBus(nats) ? [] : [nats].flat();

@@ -13,11 +13,15 @@ interface Mark {
   readonly isFirst: boolean;
 }
 
+/** Measures for how long each member has been behind its leader on this host, by comparing successive reports. */
 export class ReplicationLagTracker {
   /** Has entries only for members that were behind at the last report. */
   #marks = new Map<string, Mark>();
 
-  /** Sets `behindMs` in the rows of one report. A lag below `usualMs` is left out, unless the member is new. */
+  /**
+   * Takes the rows of one report, one per replica, and adds to each lagging member how long it has been behind
+   * (`behindMs`). A lag below `usualMs` is normal and is left out, unless the member is new and had no log entries.
+   */
   measure(rows: readonly ClusterInfo[], nowMs: TimeMs, usualMs: number): readonly ClusterInfo[] {
     const before = this.#marks;
     this.#marks = new Map();

@@ -54,19 +54,21 @@ export interface NatsMasterClientOptions {
 
 /**
  * After this many reports without a reply, the host asks the leading master whether it needs a full report. The answer
- * may arrive at any later time. The host sends a full report only if the answer is yes, because otherwise overloaded
- * masters would get a full report from every host.
+ * may arrive at any later time. The host sends a full report, instead of only its changes, only if the answer is yes.
+ * Replies may be missing because the masters are overloaded, and they must not get a full report from every host then.
  */
 const ASK_AFTER_FAILURES = 4;
 
 /**
  * A host moves to another NATS server when it has heard no master for this many report intervals. Masters wait several
- * times as long (master/loop/self-watch.ts), so that the hosts find them first.
+ * times as long before they change servers (master/loop/self-watch.ts), so that the hosts find them before they move
+ * too.
  */
 const MOVE_AFTER_INTERVALS = 1.5;
 const MOVE_AFTER_MS_MIN = 1_000;
 const SILENCE_TICK_MS = 250;
 
+/** The default `IMasterClient`, through which a host exchanges reports and requests with its masters over NATS. */
 export class NatsMasterClient implements IMasterClient {
   readonly name = "drumline-nats";
   readonly #options: NatsMasterClientOptions;
@@ -84,7 +86,10 @@ export class NatsMasterClient implements IMasterClient {
   #levelStored: Promise<void> | undefined;
   /** Ends the wait for the reply to the last report. */
   #waiting = new AbortController();
-  /** Time since the last message of a master. It is counted in ticks, so that a stall of this process adds little. */
+  /**
+   * Milliseconds since the last message of a master. A timer adds `SILENCE_TICK_MS` each time it fires, instead of
+   * reading the clock. So a stall of this process adds little.
+   */
   #silentMs = 0;
   /** The timeout of the last report, which equals the current report interval. */
   #intervalMs: number;
@@ -99,7 +104,8 @@ export class NatsMasterClient implements IMasterClient {
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
-    // A roll call asks all hosts to report now. It means that the masters will never answer the last report.
+    // A roll call asks all hosts to report now. It means that the masters will never answer the last report, so stop
+    // waiting for that reply.
     const onRollCall = (): void => {
       this.#waiting.abort();
       this.#waiting = new AbortController();
@@ -168,7 +174,8 @@ export class NatsMasterClient implements IMasterClient {
     try {
       return await this.#report(info, timeoutMs, whole);
     } catch (error) {
-      // Nobody subscribes to delta reports: the masters run an earlier version, or no master runs. Try a full report.
+      // Nobody subscribes to delta reports, which contain only the changes. So either the masters run an earlier
+      // version, or no master runs. Try a full report.
       if (whole || !isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") throw error;
       this.#sequence -= 1;
       return await this.#report(info, timeoutMs, true);

@@ -13,9 +13,10 @@ import { isEquivalentRow, isSameLoad, isSameOutsideChecksums } from "../../share
 import { bucketOf, REPORT_BUCKETS, ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 
 /**
- * A member that stays silent is reported again once its silence has grown by `intervals` report intervals, which is
- * less than the time between two regular reports. After `longIntervals`, the masters no longer count the member as
- * live, so it is enough to report when the silence has grown by the fraction `longShare`.
+ * How often a member that stays silent is reported again. At first, that happens whenever its silence has grown by
+ * `intervals` report intervals, which is less than the time between two regular reports. Once it has been silent for
+ * `longIntervals` report intervals, the masters no longer count it as live. It is then enough to report whenever the
+ * silence has grown by the fraction `longShare`, for example from 40 s to 50 s.
  */
 const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 
@@ -35,10 +36,13 @@ export function omitFollowerMembership(row: ClusterInfo): ClusterInfo {
   return { ...row, membership: undefined, incomplete: true };
 }
 
+/** Builds a host's delta reports, which contain only the rows that have changed since its previous report. */
 export class ReportDeltaBuilder {
   /** A member that has responded within this time, one report interval, counts as responding. */
   readonly #heardMs: number;
-  /** The rows of the last report, by shard. Undefined if the next report cannot be a delta. */
+  /**
+   * The rows of the last report, by shard. Undefined if the next report must be a full one, and not only the changes.
+   */
   #rows: Map<ShardId, Sent> | undefined;
   #reports = 0;
   readonly #shorten: (row: ClusterInfo) => ClusterInfo;
@@ -48,16 +52,22 @@ export class ReportDeltaBuilder {
   #logSum = 0;
   #turn = 0;
   readonly #asked = new Set<number>();
-  /** Shards with a change whose loss the checksums would not show. Their rows are sent until a master has replied. */
+  /**
+   * The shards in whose row a field has changed that the report's checksums do not cover. The masters would not notice
+   * if that report were lost, so these rows are sent again until a master has replied.
+   */
   readonly #unconfirmed = new Set<ShardId>();
 
-  /** `shorten` converts a row to the form in which it is sent. Most rows are not sent, so it is applied last. */
+  /**
+   * `shorten` converts a row to the form in which it is sent. Most rows are not sent, so to save work it is applied
+   * only after the rows have been selected.
+   */
   constructor(reportIntervalMs: number, shorten = (row: ClusterInfo): ClusterInfo => row) {
     this.#shorten = shorten;
     this.#heardMs = reportIntervalMs;
   }
 
-  /** Returns the full report to send. Later deltas are based on it. */
+  /** Returns the full report to send. Later reports contain only the changes since this one (deltas). */
   whole(info: NodeHostInfo): NodeHostInfo {
     this.#begun = true;
     this.#asked.clear();
@@ -80,14 +90,17 @@ export class ReportDeltaBuilder {
     this.#unconfirmed.clear();
   }
 
-  /** The next delta will contain all rows of these buckets. */
+  /**
+   * Makes the next report contain all rows of these buckets, even the unchanged rows. A bucket is a fixed group of
+   * shards (`bucketOf`).
+   */
   ask(buckets: readonly number[]): void {
     for (const bucket of buckets) this.#asked.add(bucket);
   }
 
   /**
-   * Returns the difference between the last report and `info`. Before the first full report, the delta only says that
-   * the host is up; the masters ask for the rest when they have capacity.
+   * Returns a delta: the difference between the last report and `info`. Before the first full report, the delta only
+   * says that the host is up; the masters ask for the rest when they have capacity.
    *
    * Returns undefined if a full report is needed, because this host has two replicas of one shard (one is about to be
    * removed). The caller must then call `whole`.
@@ -161,7 +174,10 @@ export class ReportDeltaBuilder {
     }
   }
 
-  /** Builds the `info` of a delta. It includes the list of stored replicas only if that list has changed. */
+  /**
+   * Builds the `info` of a delta, a report that contains only changes. It includes the list of stored replicas only if
+   * that list has changed.
+   */
   #head(info: NodeHostInfo, clusterInfo: readonly ClusterInfo[]): NodeHostInfo {
     const before = this.#logSum;
     this.#logSum = storedReplicasChecksum(info.logInfo);

@@ -1,7 +1,7 @@
 /**
- * Decides how often a host reports, and when it considers a peer silent. Each time is the shorter of the host's setting
- * and the value derived from the masters' `downAfterMs`. Otherwise a healthy host with a long report interval would be
- * replaced.
+ * Decides how often a host reports, and when it considers a peer silent. For each of the two durations, it takes the
+ * shorter of the host's setting and the value derived from the masters' `downAfterMs`. Otherwise a healthy host with a
+ * long report interval would seem to be down, and be replaced.
  */
 import { deriveControlTiming } from "../../shared/config/timing.js";
 

@@ -48,6 +48,7 @@ interface ReportedHost {
   getNodeHostInfo(options: HostInfoOptions): NodeHostState;
 }
 
+/** The meters and values, besides the host itself, from which a host's report is built. */
 export interface ReportContext {
   readonly env: Pick<Env, "now" | "rssBytes">;
   readonly disk: Pick<DiskSpaceMeter, "space">;

@@ -30,6 +30,7 @@ export interface MasterFence {
   readonly term: number;
 }
 
+/** The dependencies of a `RequestExecutor`. */
 export interface ExecutorOptions {
   readonly host: HostCalls;
   readonly identity: HostIdentity;
@@ -41,6 +42,7 @@ export interface ExecutorOptions {
   readonly onDone?: () => void;
 }
 
+/** Carries out the masters' requests on this host, such as starting a replica or changing a membership. */
 export class RequestExecutor {
   readonly #options: ExecutorOptions;
   readonly #done = new Map<string, HostResult>();
@@ -212,8 +214,9 @@ export class RequestExecutor {
       const known = [...apps.keys()].join(", ");
       throw new OpError("DL_ERR_APP_UNKNOWN", `app ${action.app}, this host has ${known}`);
     }
-    // The masters assign each replica id once, and the request's fence names this data directory. So the replica is
-    // certainly new, and need not ask the other members whether its id was used before (see IdentityCheck).
+    // The masters assign each replica id once, and the request is addressed to this very data directory (its `fence`).
+    // So the replica is certainly new, and need not ask the other members whether its id was used before (see
+    // IdentityCheck).
     const config: ReplicaConfig = { shardId, replicaId, ...settings, managed: true, assumeNew: true };
     if (initial.size === 0) host.capacity.heap.expect(shardId, replicaId);
     await host.startApp(initial, initial.size === 0, app, config);

@@ -3,8 +3,9 @@
  * replicas. Once per measurement window (`WINDOW_MS`) it compares counters that the replicas keep anyway, so measuring
  * adds no cost to a command.
  *
- * Invariant: the load of a shard stays the same JavaScript object until one of its values has changed noticeably. So
- * idle and steadily used shards add no rows to the delta reports (report-delta.ts).
+ * Invariant: the load of a shard stays the same JavaScript object until one of its values has changed noticeably. Most
+ * reports contain only the rows that have changed (report-delta.ts), so idle and steadily used shards add no rows to
+ * them.
  */
 import type { Env } from "../../shared/env/env.js";
 import { SPLIT_LOAD } from "../../shared/objects/port.js";
@@ -162,8 +163,8 @@ function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | un
 }
 
 function windowMs(replica: MeteredReplica, { isLeader, bytes, load }: Metered): number {
-  // Use the short window until a new leader has read the size of its directory, because the masters assume that a shard
-  // without a size fits on any host.
+  // A new leader of an on-disk shard does not know the size of its directory at first. Measure more often until it
+  // does, because the masters assume that a shard without a size fits on any host.
   if (isLeader && replica.rsm.onDisk && !load?.sizeBytes) return SHORT_WINDOW.ms;
   const growsFast = isLeader && replica.rsm.enqueuedBytes - bytes >= SHORT_WINDOW.bytes;
   return growsFast && estimatesOf(replica) !== undefined ? SHORT_WINDOW.ms : WINDOW_MS;

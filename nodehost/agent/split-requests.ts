@@ -13,6 +13,7 @@ import type { App } from "../rsm/index.js";
 
 type Of<Kind> = Extract<HostAction, { readonly kind: Kind }>;
 
+/** The parts of a host that are needed to carry out the masters' requests during a split. */
 export interface SplitRequestContext {
   readonly host: HostCalls;
   readonly apps: ReadonlyMap<string, App>;
@@ -27,6 +28,10 @@ const STEP = { timeoutMs: 3_000 };
 const POLL_MS = 5;
 const POLL_MS_MAX = 100;
 
+/**
+ * Carries out a request that changes a shard's phase in a split: "freeze" pauses its calls, "thaw" lets it serve again,
+ * and "retire" replaces it with the new shards.
+ */
 export async function runSplitPhaseRequest(
   on: SplitRequestContext,
   shardId: ShardId,
@@ -36,8 +41,8 @@ export async function runSplitPhaseRequest(
   const { splitId } = action;
   if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
   if (action.kind === "freeze") await untilNoBacklog(on, shardId);
-  // Freeze before a "retire" too: an original shard (the parent) that was recovered from a lost quorum after the split
-  // was published may have lost its freeze.
+  // Freeze before a "retire" too, although the shard was frozen earlier in the split. It may have been recovered from a
+  // lost quorum after the split was published, and may have lost its freeze command in that recovery.
   await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
   await untilSealed(on, shardId, splitId);
   if (action.kind !== "retire") return;
@@ -82,7 +87,10 @@ async function untilNoBacklog(on: SplitRequestContext, shardId: ShardId): Promis
   throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} is not frozen, because ${backlogOf(shardId)}`);
 }
 
-/** Waits until the shard is sealed for this split, so that its state is final. Also returns if the split has ended. */
+/**
+ * Waits until the shard is sealed for this split: it is frozen and has delivered its outgoing messages, so its state is
+ * final. Also returns if the split has ended.
+ */
 async function untilSealed(on: SplitRequestContext, shardId: ShardId, splitId: number): Promise<void> {
   const isReached = await until(on, () => {
     const split = objectsOf(on).splitOf(shardId);

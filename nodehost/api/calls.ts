@@ -50,6 +50,7 @@ const NOTHING = new Uint8Array(0);
 /** Before a shard gets its first witness, the host of that witness must answer a probe within this time. */
 const PROBE_MS = 5_000;
 
+/** The member that a membership change adds, promotes or removes, and the membership on which the change is based. */
 export interface MembershipChangeArgs {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -58,7 +59,7 @@ export interface MembershipChangeArgs {
   readonly configChangeIndex: number;
 }
 
-/** Saves a snapshot and exports it; resolves to its index. */
+/** A function that saves a snapshot of a replica and exports it. It resolves to the snapshot's index. */
 export type Exporter = (replica: Replica, options: SnapshotOptions) => Promise<Index>;
 
 type Finder = (shardId: ShardId) => Replica | undefined;
@@ -205,8 +206,8 @@ export class Calls {
 
   /**
    * Loads the data that a query needs, so that the query does not block the event loop on the disk. Returns undefined
-   * if nothing has to be loaded. Await it before requesting the read index, not after, because the replica may be
-   * restarted with an older state during the wait.
+   * if nothing has to be loaded. Await it before requesting the read index, not after. During the wait the replica may
+   * be restarted with an older state, and the query would then miss writes that the read index covers.
    */
   prefetch(shardId: ShardId, query: unknown): Promise<unknown> | undefined {
     return this.#find(shardId)?.rsm.prefetch?.(query);
@@ -465,9 +466,10 @@ export async function completed(request: RequestState): Promise<{ readonly index
 }
 
 /**
- * Returns the deadline and signal for the queued `lookup` of a read on an embedded host. If the caller has set no
- * timeout, an accepted query waits as long as it takes, so any finite number of reads may be started together. A
- * lasting overload is still rejected, because new reads are refused while the queue's wait exceeds their deadline.
+ * Returns the deadline and signal that apply while a read on an embedded host waits in the replica's query queue. If
+ * the caller has set no timeout, an accepted query waits as long as it takes, so any finite number of reads may be
+ * started together. Under lasting overload the queue still cannot grow forever: a new read is refused if its expected
+ * wait exceeds its deadline.
  */
 export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobLimit {
   const { deadlineMs, timeoutMs } = request;
@@ -475,8 +477,8 @@ export function queryDeadlineOptions(request: RequestState, options: CallOptions
 }
 
 /**
- * True if the query comes from the replicated objects. Their queries are functions, which they time and queue
- * themselves.
+ * True if the query comes from the code that runs replicated objects. That code passes its queries as functions, and
+ * times and queues them itself, so this file need not.
  */
 function isOfObjects(replica: Replica, query: unknown): boolean {
   return typeof query === "function" && replica.holdsObjects;

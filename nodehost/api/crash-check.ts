@@ -10,6 +10,7 @@ import type { ReplicaDataVerifier } from "./data-reader.js";
 /** Pause after a check that could not run. */
 const RETRY_MS = 60_000;
 
+/** Verifies, one at a time, the data of running on-disk replicas that were started unchecked after a crash. */
 export class PostCrashDataCheck {
   readonly #env: Pick<Env, "logger" | "timers">;
   readonly #reader: Pick<ReplicaDataVerifier, "read">;
@@ -44,8 +45,8 @@ export class PostCrashDataCheck {
   }
 
   /**
-   * Picks the next replica to check. Leaders come first, because their data answers the calls, and a leader that has
-   * passed its check need not hand over its leadership.
+   * Picks the next replica to check. Leaders come first, because their data answers the calls, and an unchecked leader
+   * tries to hand over its leadership, which it need not do once it has passed the check.
    */
   #next(): Replica | undefined {
     const due = [...this.#due];

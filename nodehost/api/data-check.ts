@@ -34,6 +34,7 @@ export interface PeriodicDataCheckOptions {
   readonly intervalMs: number;
 }
 
+/** Verifies the stored data of all replicas of this host in the background, once per interval. */
 export class PeriodicDataCheck {
   readonly #parts: PeriodicDataCheckOptions;
   readonly #completed: Gauge;
@@ -129,8 +130,8 @@ export class PeriodicDataCheck {
   }
 
   /**
-   * Records the completion time of a pass over all replicas. The pass is complete only when the replicas that could not
-   * be read, or whose snapshots were replaced, have been checked again.
+   * Records the completion time of a pass over all replicas. Some replicas need a second check: those that could not be
+   * read, and those whose damaged snapshot was replaced. The pass is complete only after that second check.
    */
   #noteCompletion(): void {
     const { env, engine } = this.#parts;

@@ -13,6 +13,7 @@ import { CHECK_DATA } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
 import { isDamage, type SnapshotStore } from "../rsm/index.js";
 
+/** The result of checking a replica's stored data against its checksums. */
 export interface DataVerdict {
   /** `unread`: the check could not run to its end, so the data may be intact. */
   readonly kind: "reading" | "sound" | "damaged" | "unread";
@@ -30,6 +31,7 @@ interface CheckedMachine {
 const SOUND: DataVerdict = { kind: "sound", problem: "" };
 const READING: DataVerdict = { kind: "reading", problem: "" };
 
+/** Checks the stored data of replicas against its checksums, one replica at a time. */
 export class ReplicaDataVerifier {
   readonly #env: Env;
   readonly #snapshots: SnapshotStore;
@@ -63,9 +65,9 @@ export class ReplicaDataVerifier {
   }
 
   /**
-   * Returns the current verdict to a scrub, and starts the check at the first poll. `index` is that of the entry which
-   * the scrub has appended with `markState`. The data is read only once per such entry, so only callers who are allowed
-   * to append the entry can cause that load.
+   * Returns the current verdict to a scrub, and starts the check at the first poll. A scrub first appends a log entry
+   * with `markState`, and `index` is the index of that entry. The data is read only once per such entry, however often
+   * it is polled. So a caller can cause that disk load only if it may append entries.
    */
   poll(replica: Replica, index: Index): DataVerdict {
     const { rsm } = replica;

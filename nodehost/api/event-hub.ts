@@ -195,7 +195,10 @@ interface Watcher {
   readonly filter: ((event: HostEvent) => boolean) | undefined;
 }
 
-/** Type of any listener, for the call in `#deliver`: the event's type has already selected the right listener. */
+/**
+ * A listener that accepts any event. `#deliver` calls listeners through this type, which is safe because it selects the
+ * listener by the event's `type`.
+ */
 interface AnyListener {
   call(event: HostEvent): void;
 }
@@ -206,6 +209,7 @@ export interface EventHubOptions {
   readonly listeners?: HostListeners | undefined;
 }
 
+/** Queues the events of a host, and delivers them to its listeners and observers. */
 export class EventHub {
   readonly #timers: Timers;
   readonly #logger: Logger;

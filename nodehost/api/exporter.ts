@@ -39,6 +39,7 @@ interface Opened {
   readonly atMs: number;
 }
 
+/** Returns a function that exports a snapshot of a running replica to the directory `exportPath`. */
 export function createSnapshotExporter(parts: Parts): Exporter {
   return (replica, options) =>
     exportSnapshot(parts, replica, options.exportPath ?? "", async () => {

@@ -11,6 +11,7 @@ import { VERSION } from "../../shared/version.js";
 import type { Replica } from "../engine/index.js";
 import type { Parts } from "./parts.js";
 
+/** Measures a host's gauges, and renders all its metrics in the Prometheus text format. */
 export class HostMetricsRenderer {
   readonly #parts: Parts;
   /** The last value seen of each counter that another component keeps. The metric is increased by the difference. */
@@ -96,7 +97,8 @@ export class HostMetricsRenderer {
       "HTTP calls that did not run because of overload, after their callers had disconnected",
       meter.droppedHttpCalls,
     );
-    // Replace the whole family. An ordinary gauge would keep the series of a shard that no longer causes overload.
+    // Replace all series of this metric (its family). An ordinary gauge would keep the series of a shard that no longer
+    // causes overload.
     this.#parts.env.metrics.family?.({
       name: "drumline_overload_hot_shard",
       help: "1 for up to five shards that overload this host",

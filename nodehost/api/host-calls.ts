@@ -80,8 +80,9 @@ import { waitReady } from "./wait-ready.js";
 import { awaitWithinTimeout, cancellable } from "./waiting.js";
 
 /**
- * Timeout of the read index before an export. It is longer than an election. A backup takes this much longer for each
- * shard that has no quorum.
+ * Before an export, a replica requests a read index, so that the export has all acknowledged writes. This is the
+ * timeout of that request, and is longer than an election. Without a quorum the request times out, so a backup takes
+ * this much longer for each such shard.
  */
 const EXPORT_READ_MS = 3_000;
 
@@ -103,8 +104,8 @@ export interface AttachedObjects extends ObjectCalls {
    */
   requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
   /**
-   * For a host that is closing: lets a newer version of the objects' code take over in the shards where it is waiting
-   * only for this host. Undefined if there is no such shard.
+   * For a host that is closing: in some shards, a newer version of the objects' code may be waiting only for this host.
+   * This method lets that version take over there. Undefined if there is no such shard.
    */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
@@ -345,9 +346,9 @@ export abstract class HostCalls {
 
   /**
    * Adds a voter, or promotes a non-voting member. A promotion fails with DL_ERR_NOT_CAUGHT_UP while the member does
-   * not respond or lags by more than `promotionMaxLagEntries`. If the new quorum would need a new voter that has not
-   * responded yet, it joins as a non-voting member, and the leader promotes it when it has caught up
-   * (`strictReconfig`).
+   * not respond or lags by more than `promotionMaxLagEntries`. A new voter that has not responded yet is not added
+   * directly if the new quorum would depend on it. Instead it joins as a non-voting member, and the leader promotes it
+   * when it has caught up (`strictReconfig`).
    */
   requestAddReplica(
     shardId: ShardId,
@@ -410,8 +411,8 @@ export abstract class HostCalls {
    * Adds a witness, which votes and stores no data. Start it on its host with `isWitness` and `join`. A witness cannot
    * become another kind of member, and no other member can become a witness: both changes fail with DL_ERR_REJECTED.
    * Fails with DL_ERR_UNSAFE if the members that respond would not be a quorum without the witness. A shard with one
-   * voter only needs an answer from the witness's host, and pauses until the witness runs. All hosts of the shard must
-   * run version 0.2 or later.
+   * voter is an exception: the witness's host only has to answer, and the shard then pauses until the witness runs. All
+   * hosts of the shard must run version 0.2 or later.
    */
   requestAddWitness(
     shardId: ShardId,
@@ -686,8 +687,8 @@ export abstract class HostCalls {
 
   /**
    * Appends an empty entry and resolves to its index when it is applied here. Then everything acknowledged anywhere
-   * before the call, and everything this host proposed before the call, is applied here, too. A linearizable read does
-   * not wait for proposals that are still open.
+   * before the call, and everything this host proposed before the call, is applied here, too. A linearizable read
+   * guarantees less: it does not wait for proposals that are still open.
    */
   async barrier(shardId: ShardId, options?: CallOptions): Promise<number> {
     return (await completed(this.calls.barrier(shardId, options))).index;

@@ -50,6 +50,7 @@ export interface ReplicaTime {
   knowsTime(): boolean;
 }
 
+/** A host's wall-clock time, corrected by the time that the masters send in their replies. */
 export class HostClock {
   readonly #env: Pick<Env, "now" | "wallClockMs" | "logger">;
   readonly #mayLog: (kind: string) => boolean;
@@ -96,8 +97,9 @@ export class HostClock {
   }
 
   /**
-   * Returns the clock of the shard's local replica. Every call of an object reads that clock, so the voters' clocks are
-   * compared again only after the membership or a peer's clock has changed.
+   * Returns the clock of the shard's local replica. While the masters provide no time, that clock is derived by
+   * comparing the voters' clocks. Every call of an object reads it, so the result is cached: the comparison is repeated
+   * only after the membership or a peer's clock has changed.
    */
   ofReplica(shardId: ShardId): ReplicaTime {
     const fallback = this.#fallback;

@@ -37,8 +37,8 @@ export interface IMasterClient {
 export interface MasterClientHost {
   readonly hostId: string;
   /**
-   * Carries out one request: checks its fence, runs it at most once per requestId, and in order per shard. Never
-   * rejects.
+   * Carries out one request: checks that its `fence` names this start of this host and no outdated master, runs it at
+   * most once per requestId, and in order per shard. Never rejects.
    */
   execute(request: HostRequest): Promise<HostResult>;
   /**

@@ -26,7 +26,7 @@ import type { StoppedShard } from "../engine/index.js";
 import { readChunks, readSnapshotHeader } from "../rsm/index.js";
 import { checkMembers } from "./options.js";
 
-/** Options of an import. */
+/** The options for importing a replica from an exported snapshot. */
 export interface ImportedReplica {
   /** Directory of the export. */
   readonly from: string;
@@ -35,8 +35,8 @@ export interface ImportedReplica {
   /** All voters of the new membership, with their host ids or addresses. The same on every host. */
   readonly members: ReadonlyMap<ReplicaId, Target>;
   /**
-   * Minimum lineage of the new membership. Needed if a survivor was made the only voter after the export: use its
-   * lineage + 1.
+   * Minimum lineage of the new membership. Needed if the shard was recovered from a lost quorum after the export, by
+   * making a surviving replica the only voter. Use that replica's lineage + 1.
    */
   readonly lineage?: number;
   /** Removes the shard's data on this host first. Default false: the import fails if there is any. */
@@ -72,13 +72,15 @@ export interface ImportPlan {
   readonly after: Membership;
 }
 
+/** The stopped shard on this host into which a snapshot is imported. */
 export interface ImportDestination extends StoppedShard {
   readonly files: Files;
   readonly hostId: HostId;
 }
 
 /**
- * Carries out a plan. The new replica is durable before old ones are removed, so an interrupted import can be repeated.
+ * Imports the replica as `planImport` has planned. The new replica is durable before old ones are removed, so an
+ * interrupted import can be repeated.
  */
 export async function executeImportPlan(
   place: ImportDestination,

@@ -16,7 +16,10 @@ export interface NodeHostState {
   readonly clusterInfo: readonly ClusterInfo[];
   readonly logInfo: readonly LogInfo[];
   readonly log: ReturnType<LogDb["metrics"]>;
-  /** The sequence number of the host's log that was recovered at this start, and the highest that is durable now. */
+  /**
+   * Two positions in the log that all replicas of the host share, as sequence numbers. `recoveredSequence` is how far
+   * the log reached when the host started, and `durableSequence` is how far it is durable now.
+   */
   readonly recoveredSequence: number;
   readonly durableSequence: number;
   /** Empty, or the error code and reason why no replica in this directory may run: it is outdated or used twice. */
@@ -26,6 +29,7 @@ export interface NodeHostState {
   readonly transport: ReturnType<Transport["stats"]>;
 }
 
+/** Describes this host: its identity, its replicas, its log and its transport. */
 export function nodeHostState(parts: Parts, options: HostInfoOptions): NodeHostState {
   const { identity, raftAddress, engine, logDb, transport, env } = parts;
   const { refusal } = engine;
@@ -129,8 +133,9 @@ function logInfoList(logDb: LogDb): LogInfo[] {
 }
 
 /**
- * Returns the hosts that have sent nothing for at least `overMs`, among the hosts with members of shards whose leader
- * is on this host. A host that sends anything is not silent, even if one of its replicas does not run.
+ * Returns the hosts that have sent nothing for at least `overMs`. It considers only the shards whose leader is on this
+ * host, and the hosts of their members. A host that sends anything is not silent, even if one of its replicas does not
+ * run.
  */
 export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { target: string; silentMs: number }[] {
   const silences = peersOfLeaders(engine).map(({ target, heardMs }) => ({

@@ -5,8 +5,8 @@
  * Invariants:
  * - A run begins only when the replica leads and has applied an entry of its own term, and thus all earlier entries.
  * - A replica has at most one run whose signal is not aborted.
- * - A run's proposals are appended only in its term. The engine checks that, because the signal aborts a moment after
- *   the leadership has ended, and a proposal may be queued by then.
+ * - A run's proposals are appended only in its term. The engine checks the term itself. The run's signal is not enough:
+ *   it aborts a moment after the leadership has ended, and a proposal may be queued by then.
  * - Nothing waits for a run to end.
  */
 import { backoffMs } from "../../shared/backoff.js";
@@ -23,7 +23,7 @@ import { NodeUser } from "./node-user.js";
 /** Delay before a run that has thrown is repeated. It doubles with each failure. */
 const RETRY_MS = 500;
 const RETRY_MS_MAX = 30_000;
-/** The backoff starts over after a run that has lasted this long. */
+/** If a call of `whileLeader` has lasted this long before it throws, the retry delay starts at `RETRY_MS` again. */
 const HEALTHY_RUN_MS = 60_000;
 
 /** Manages the `whileLeader` calls of all replicas of a host. */
@@ -122,7 +122,8 @@ class Runner {
       await this.#whileLeader(context);
     } catch (error) {
       this.update();
-      // Libraries report an abort in many ways, so no error after it counts as a failure.
+      // Libraries report an abort with many different errors. So once the signal has aborted, no error counts as a
+      // failure.
       if (context.signal.aborted) context.logger.debug(logFieldsOf(error), "whileLeader ended with its leadership");
       else this.#retry(context, error, env.now() - startMs);
     } finally {

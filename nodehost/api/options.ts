@@ -202,6 +202,7 @@ function isAddress(address: string): boolean {
   return parseHostPort(address) !== undefined;
 }
 
+/** Returns the call's `timeoutMs`, or `defaultMs`. Throws DL_ERR_INVALID_CONFIG unless it is finite and above 0. */
 export function timeoutOf(options: CallOptions | undefined, defaultMs = DEFAULT_TIMEOUT_MS): number {
   const timeoutMs = options?.timeoutMs ?? defaultMs;
   if (!Number.isFinite(timeoutMs) || timeoutMs <= 0)

@@ -3,8 +3,9 @@
  * process. It is ready when each replica with data here runs and has caught up once, and messages pass to and from its
  * peers.
  *
- * A replica without a leader cannot catch up. If its shard has lost the quorum, waiting would block every rollout. If
- * this host is cut off from the leader, stopping the next host would cost the quorum. `#leaderWaitMs` tells them apart.
+ * A replica without a leader cannot catch up. There are two cases. If its shard has lost the quorum, the host must not
+ * wait, because that would block every rollout. If this host is cut off from the leader, it must wait, because stopping
+ * the next host would cost the quorum. `#leaderWaitMs` distinguishes the two.
  *
  * Invariant: a host that was ready stays ready. So failures of other hosts, masters or NATS never make it unready.
  */
@@ -126,7 +127,8 @@ export class Readiness {
     const { engine, env } = this.#options;
     const peers = [...this.#peers];
     const problems = peers.map((peer) => engine.reachability.problemOf(peer)).filter((problem) => problem !== "");
-    // A replica catches up through its leader alone, but needs the other followers once that leader stops.
+    // Also wait, for a limited time, if messages to a peer pass in only one direction. A replica catches up through its
+    // leader alone, but needs the other followers once that leader stops.
     const waitsForPeer = env.now() - this.#sinceMs < PEER_PROBLEM_WAIT_MS && peers.some((peer) => this.#isOneWay(peer));
     if (lines.length > 0 || waitsForPeer) {
       const more = lines.length > NAMED_MAX ? [`and ${lines.length - NAMED_MAX} more replicas`] : [];
@@ -193,8 +195,8 @@ export class Readiness {
     const quorum = quorumSize(replica.raft.membership);
     const stopped = states.filter((state) => state === "stopped").length;
     // Do not wait if no leader can exist. When a whole cluster starts, the stopped peers may be started only after this
-    // host is ready. One stopped peer is enough if the replica is held back from its shard at its first start (`hold`),
-    // because it may need an answer from every member.
+    // host is ready. A replica that may not take part in Raft yet at its first start (`hold`) may need an answer from
+    // every member. For such a replica, a single stopped peer is enough to end the wait.
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));

@@ -7,6 +7,7 @@ import type { Timers } from "../../shared/env/env.js";
 
 const IMMEDIATE_MAX = 64;
 
+/** Delays refusals after many in a row, so that a caller's retry loop cannot block the event loop. */
 export class RejectionThrottle {
   readonly #timers: Pick<Timers, "soon">;
   #count = 0;

@@ -21,8 +21,8 @@ type ReadPage = (afterShardId: ShardId) => Promise<RegistryView>;
 const OLDER_MAX = 5;
 
 /**
- * Maximum number of shards that are stored while no client has asked for the registry, about 5 MB. These entries serve
- * clients that connect while the masters are unreachable.
+ * Until a client asks for the registry, the host stores the entries of at most this many shards, which take about 5 MB.
+ * It stores them at all so that it can serve a client that connects while the masters are unreachable.
  */
 const UNASKED_SHARDS_MAX = 10_000;
 

@@ -1,7 +1,8 @@
 /**
  * Closes client sessions that were not used for `sessionTimeoutMs`. Every replica measures the ages of its sessions, so
- * they survive a change of leader. The leader proposes the entry with which a client closes its session; only that
- * entry changes replicated state. A use that races with it is either applied before it or refused after it.
+ * they survive a change of leader. To close a session, the leader proposes the same entry that the client would
+ * propose. Only that entry changes replicated state. So a proposal of the session that races with the entry is either
+ * applied before it, or refused after it.
  *
  * Invariant: a session is closed only after a whole timeout in which none of its proposals was applied. Ages are
  * counted in timer periods, not by the clock, so a stall of the process adds at most one period.
@@ -13,12 +14,16 @@ import type { Index } from "../../shared/types/ids.js";
 import { SERIES_UNREGISTER } from "../../shared/types/session.js";
 import { type Engine, type Replica, RequestState } from "../engine/index.js";
 
-/** Periods per timeout. A session expires up to one period late. */
+/**
+ * The ages of sessions are increased this many times per session timeout. The time in between is a period. A session
+ * expires up to one period late.
+ */
 const PERIODS = 8;
 /** Sessions that a host closes at a time, so that expiry leaves capacity for the proposals of clients. */
 const BATCH_MAX = 64;
 const NO_COMMAND = new Uint8Array(0);
 
+/** Closes the client sessions that have been unused for too long, in the shards that this host leads. */
 export class SessionExpiry {
   readonly #engine: Engine;
   readonly #env: Env;
@@ -51,7 +56,8 @@ export class SessionExpiry {
       if (sessionAges === undefined || sessionAges.size === 0 || !replica.serving) continue;
       const { leaderId, last, role } = replica.status();
       const isBehind = applied < Math.min(last, this.#agedAt.get(replica) ?? 0);
-      // Sessions do not age without a leader, when clients cannot use them, or while unapplied entries may use them.
+      // Sessions do not age while there is no leader, because clients cannot use them then. Nor do they age while the
+      // replica is behind, because its unapplied entries may use them.
       if (leaderId === 0 || isBehind) continue;
       this.#agedAt.set(replica, last);
       sessionAges.age();

@@ -38,7 +38,10 @@ export class Session implements SessionState {
   #seriesId = SERIES_NONE;
   #respondedTo = 0;
   #inFlight = false;
-  /** Checksum of the command of this series, from its first attempt until its outcome is certain. */
+  /**
+   * Checksum of the current command, which ensures that a retry repeats the same command. It is set from the first
+   * attempt until the outcome is certain.
+   */
   #command: string | undefined;
   #answered = false;
 
@@ -91,9 +94,9 @@ export class Session implements SessionState {
   }
 
   /**
-   * Ends the current series: its answer has arrived or is no longer needed. The next proposal gets a new series. A
-   * proposal that is given up while its outcome is unknown is applied at most once, and never after the next proposal.
-   * Throws DL_ERR_INVALID_SESSION while the proposal is in flight.
+   * Ends the current series, which is one command with its retries: its answer has arrived or is no longer needed. The
+   * next proposal gets a new series. A proposal that is given up while its outcome is unknown is applied at most once,
+   * and never after the next proposal. Throws DL_ERR_INVALID_SESSION while the proposal is in flight.
    */
   proposalCompleted(): void {
     this.#mustBe("propose");
@@ -117,7 +120,8 @@ export class Session implements SessionState {
   }
 
   /**
-   * @internal Begins an attempt to propose. Returns true if an earlier attempt of this series may have been applied.
+   * @internal Begins an attempt to propose. Returns true if an earlier attempt of the same command may have been
+   * applied.
    */
   beginProposal(command: string): boolean {
     this.#mustBe("propose");

@@ -28,15 +28,19 @@ export interface ObjectShardSplitter {
    * index at which the new shards begin.
    */
   splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
-  /** Describes the backlog that would keep the shard from being sealed soon, if any. Only the runner knows it. */
+  /**
+   * Describes the backlog of outgoing messages that would delay the shard's split, if any. A shard is sealed (its state
+   * is final) only when they are delivered. Only the runner knows the backlog.
+   */
   backlogOf(shardId: ShardId): string | undefined;
   /**
    * Converts the parent's snapshot payload to the payload of one new shard. Throws before the first byte unless the
-   * parent is sealed under this split id.
+   * parent is sealed under this split id, which means that its state is final.
    */
   childPayload(payload: Chunks, child: Pick<NewChild, "firstSlot" | "lastSlot"> & { readonly splitId: number }): Chunks;
 }
 
+/** The masters' request to create this host's replicas of the new shards of a split (the children). */
 export interface CreateChildrenRequest {
   readonly parentShardId: ShardId;
   readonly splitId: number;
@@ -55,7 +59,10 @@ const FIRST_TERM = 1;
 /** The bytes that may wait to be written to a child's snapshot. Above this, reading the parent's snapshot pauses. */
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
-/** Stores the replicas without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless the parent is sealed here. */
+/**
+ * Stores the local replicas of a split's new shards, without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless
+ * the local replica of the shard that is split is sealed, which means that its state is final.
+ */
 export async function storeChildReplicas(
   parts: Parts,
   objects: ObjectShardSplitter,

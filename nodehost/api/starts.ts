@@ -48,18 +48,22 @@ export interface ReplicaStart extends Omit<StartSpec, "config"> {
 /** Creates the state machine of a replica. `app` is "" if it was not started by the name of an app. */
 type MachineSpec = Pick<ReplicaStart, "app" | "kind" | "make" | "whileLeader">;
 
+/** Describes how to create a replica's in-memory state machine from a factory. */
 export function memoryStateMachineSpec(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
   return appStateMachineSpec({ name: "", kind: "memory", create }, config);
 }
 
+/** Describes how to create a replica's concurrent state machine from a factory. */
 export function concurrentStateMachineSpec(create: ConcurrentStateMachineFactory, config: ReplicaConfig): MachineSpec {
   return appStateMachineSpec({ name: "", kind: "concurrent", create }, config);
 }
 
+/** Describes how to create a replica's on-disk state machine from a factory. */
 export function onDiskStateMachineSpec(create: OnDiskStateMachineFactory, config: ReplicaConfig): MachineSpec {
   return appStateMachineSpec({ name: "", kind: "onDisk", create }, config);
 }
 
+/** Describes how to create a replica's state machine from an app. Throws DL_ERR_APP_INVALID. */
 export function appStateMachineSpec(app: App, config: ReplicaConfig): MachineSpec {
   const given: unknown = app.whileLeader;
   if (given !== undefined && typeof given !== "function") {
@@ -72,6 +76,7 @@ export function appStateMachineSpec(app: App, config: ReplicaConfig): MachineSpe
   return { app: app.name, kind: app.kind, make: (place) => createAppStateMachine(app, config, place), whileLeader };
 }
 
+/** The state machine description for a witness, which has no state machine. */
 export const WITNESS: MachineSpec = { app: "", kind: "witness", make: undefined };
 
 /** Checks the types of `initialMembers` and `config`, which callers in plain JavaScript may confuse. */
@@ -82,6 +87,7 @@ export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initi
   throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${formatForMessage(given)}, expected { shardId, replicaId }`);
 }
 
+/** Validates a replica's configuration and initial members, and starts it in the engine. */
 export async function startReplica(parts: Parts, start: ReplicaStart): Promise<void> {
   const config = completeConfig(start.config);
   if (config.isWitness !== (start.kind === "witness")) {
@@ -144,7 +150,8 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     });
   let noRoom: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    // Only on-disk state machines need the `noRoom` callback, which keeps the whole closure of this start in memory.
+    // The `noRoom` callback reports a full disk. Set it only for on-disk state machines, which need it, because it
+    // keeps all variables of this function in memory.
     if (spec.kind === "onDisk") noRoom = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });

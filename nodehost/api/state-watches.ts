@@ -8,8 +8,8 @@
  * - A reader does not mistake stale state for current. A replica ends its watches if it has not heard from a leader for
  *   an election timeout, or if it hears from its leader but cannot follow its log. Heartbeats do not tell how far a
  *   replica is behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
- * - A watch keeps no large answer in memory. Answers therefore do not pass through a generator, which would keep its
- *   variables while it waits.
+ * - A watch keeps no large answer in memory. Answers therefore do not pass through a generator: a waiting generator
+ *   keeps its variables, and so would keep the last answer.
  */
 
 import { createHash } from "node:crypto";
@@ -30,20 +30,21 @@ import { type Calls, completed } from "./calls.js";
 const POLL_MS = 100;
 /**
  * Timeout of the linearizable read that checks whether a replica keeps up, in election timeouts. It is long, because a
- * healthy replica also applies nothing while its state machine saves a snapshot. A full disk fails the read
- * immediately.
+ * healthy replica also applies nothing while its state machine saves a snapshot. The long timeout does not delay the
+ * detection of a full disk, which fails the read immediately.
  */
 const CHECK_TIMEOUTS = 10;
 /**
- * Pause after a query, in milliseconds per open watch. All watches of a host together make at most 10,000 queries per
- * second, however many commands are applied.
+ * After each query, a watch pauses for this many milliseconds times the number of open watches. So all watches of a
+ * host together make at most 10,000 queries per second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
 /** A query that takes longer than this runs at background priority, in the time that calls leave free (slicer.ts). */
 const COSTLY_MS = 0.5;
 /**
  * A query that finds the same answer again was wasted, so its watch pauses for a multiple of the query's duration. The
- * multiple grows with the number of such watches. It is limited, so that many watches do not lag on an idle host.
+ * multiple is `perWatch` times the number of such watches. It is limited to `max`, so that many watches do not lag on
+ * an idle host.
  */
 const WASTE_PAUSE = { perWatch: 9, max: 50 };
 /**
@@ -142,6 +143,7 @@ interface Watched {
   isChecking: boolean;
 }
 
+/** Runs the watches of a host: it repeats each watch's query whenever the replica's state has changed. */
 export class StateWatches {
   readonly #calls: Calls;
   readonly #env: Pick<Env, "now" | "timers">;
@@ -264,8 +266,8 @@ export class StateWatches {
     if (found === UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
     // The query blocked the host, which could receive no messages meanwhile, so that time does not count as silence of
-    // the leader. If it ended the watch, the client would retry the query on one host after another, and block each of
-    // them.
+    // the leader. If that time did count and ended the watch, the client would retry the query on one host after
+    // another, and block each of them.
     if (reader.costMs > POLL_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
@@ -352,8 +354,9 @@ export class StateWatches {
 
 /**
  * Returns how long a replica may apply no entries before it is checked with a linearizable read. Such a read keeps the
- * shard awake, so the time is long enough for the shard to quiesce between the checks of all its members. A shard's
- * only replica with data is never checked, because its readers have no other replica to switch to.
+ * shard from quiescing (stopping its heartbeats while idle), and every member may make one. So the time is chosen long
+ * enough that the shard can still quiesce between all these checks. A shard's only replica with data is never checked,
+ * because its readers have no other replica to switch to.
  */
 function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
   const copies = raft.membership.voters.size + raft.membership.nonVotings.size;

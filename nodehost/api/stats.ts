@@ -86,6 +86,7 @@ export interface PeerStats {
   readonly silentMs: number;
 }
 
+/** Collects the current statistics of one replica. */
 export function shardStats(replica: Replica, machineKind: MachineKind, nowMs: TimeMs): ShardStats {
   const status = replica.status();
   const { membership } = status;

@@ -14,11 +14,15 @@ import { writeDurably } from "../datadir/host-dir.js";
 /** An upload that has been idle for this long is removed when another upload begins. */
 const IDLE_MS_MAX = 24 * 3_600_000;
 
-/** The placeholder that a restore request has instead of a directory, if its export was uploaded to this host. */
+/**
+ * A restore request names the directory of an export. If the export was uploaded to this host, the request has the
+ * placeholder that this function returns instead, and the host substitutes its own upload directory.
+ */
 export function uploadPlaceholderPath(shardId: ShardId): string {
   return `/(uploaded)/shard-${shardId}`;
 }
 
+/** One chunk of an exported snapshot that a restore uploads to this host. */
 export interface UploadPiece {
   readonly shardId: ShardId;
   /** Position in the snapshot. 0 begins the upload again. */
@@ -28,6 +32,7 @@ export interface UploadPiece {
   readonly description: string;
 }
 
+/** Stores the exported snapshots that a restore uploads to this host, until they are imported. */
 export class Uploads {
   readonly #files: Files;
   readonly #directory: string;

@@ -8,6 +8,7 @@ import type { Calls } from "./calls.js";
 import { DEFAULT_RTT_MS, timeoutOf } from "./options.js";
 import { pauseOrCancel } from "./waiting.js";
 
+/** The dependencies of `waitReady`. */
 export interface ReadyContext {
   readonly calls: Calls;
   readonly env: Env;

@@ -17,6 +17,7 @@ interface Place {
 
 const FILE = "addresses.json";
 
+/** Maps host ids to Raft addresses, and stores the map in the data directory. */
 export class DurableAddressBook implements AddressBook {
   readonly #files: Files;
   readonly #directory: string;
@@ -45,7 +46,7 @@ export class DurableAddressBook implements AddressBook {
   }
 
   resolve(target: Target): string | undefined {
-    // This runs on every flush, so try the map before the slower `isHostId` test.
+    // The transport calls this whenever it flushes messages, so try the map before the slower `isHostId` test.
     return this.#places.get(target)?.raftAddress ?? (isHostId(target) ? undefined : target);
   }
 

@@ -9,7 +9,10 @@ import { writeDurably } from "./host-dir.js";
 
 const FILE = "data-check.json";
 
-/** The progress of the check. A round is one pass over all replicas. Times are wall-clock times, and 0 means never. */
+/**
+ * The progress of the background data check. A round is one pass over all replicas. Times are wall-clock times, and 0
+ * means never.
+ */
 export interface CheckProgress {
   /** When the latest round began, and when the latest round that read all data ended. */
   readonly begunAtMs: number;
@@ -20,8 +23,10 @@ export interface CheckProgress {
   readonly suspects: readonly ShardId[];
 }
 
+/** The progress of a host whose data has never been checked. */
 export const NEVER_CHECKED: CheckProgress = { begunAtMs: 0, completedAtMs: 0, nextShardId: null, suspects: [] };
 
+/** Reads the stored progress of the background data check. A missing or damaged file gives `NEVER_CHECKED`. */
 export async function readCheckProgress(files: Files, dataDir: string): Promise<CheckProgress> {
   try {
     const text = Buffer.from(await readWhole(files, path.join(dataDir, FILE))).toString("utf8");
@@ -33,7 +38,7 @@ export async function readCheckProgress(files: Files, dataDir: string): Promise<
   }
 }
 
-/** Rejects with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED. */
+/** Stores the progress of the background data check durably. Rejects with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED. */
 export function writeCheckProgress(files: Files, dataDir: string, progress: CheckProgress): Promise<void> {
   return writeDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(progress)}\n`));
 }

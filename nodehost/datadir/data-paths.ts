@@ -8,6 +8,7 @@ export interface DataPlace {
   readonly walDir?: string | undefined;
 }
 
+/** The directories of a host's log database, write-ahead log and snapshots. */
 export interface DataPaths {
   readonly logDb: string;
   readonly wal: string;

@@ -18,6 +18,7 @@ export interface WatchedDirectory {
   readonly hasOwnLog: boolean;
 }
 
+/** Checks periodically that a running host's data directory still exists, and calls `onGone` if it does not. */
 export class DirectoryWatch {
   readonly #files: Pick<Files, "exists">;
   readonly #paths: readonly string[];

@@ -30,8 +30,9 @@ const START_BYTES = MIB / 2;
 /** With less free space than this, the log cannot allocate even its smallest segment file. */
 const STARVED_BYTES = 1.5 * MIB;
 /**
- * Writes resume when this much space is free in addition to the reserve. The value is larger than the fluctuation of
- * the log's size while its segments are short, so the host does not flap between full and not full.
+ * Writes resume when this much space is free in addition to the reserve. On a nearly full disk the log uses short
+ * segment files, and its size goes up and down by less than this value. So the host does not flap between full and not
+ * full.
  */
 const RESUME_BYTES = 4 * MIB;
 const PIECE_BYTES = 256 * 1024;
@@ -71,6 +72,7 @@ export interface DiskReserveOptions {
   onState(state: DiskState): void;
 }
 
+/** Polls the free disk space, and grows or shrinks the file that reserves space for recovering from a full disk. */
 export class DiskReserve {
   readonly #parts: DiskReserveOptions;
   readonly #gauge: Gauge;
@@ -120,7 +122,8 @@ export class DiskReserve {
     const wholeFile = clampReserveBytes(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
     const usable = freeBytes + this.#fileBytes;
     const roomBytes = usable - keptFree - wholeFile;
-    // The margin also applies to the first poll. Otherwise a mere restart would let writes resume.
+    // `RESUME_BYTES` of extra space are also required at the first poll. Otherwise a mere restart would let writes
+    // resume.
     const hasRoom = roomBytes >= (this.#isInUse === false ? 0 : RESUME_BYTES) && !isLogFull();
     const margin = this.#isInUse === true ? RESUME_BYTES : 0;
     this.#isInUse = !hasRoom || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));
@@ -134,8 +137,8 @@ export class DiskReserve {
   }
 
   /**
-   * Restores the file to `bytes`, and proves that `margin` more bytes fit by writing them too. Resolves to false if
-   * they do not fit.
+   * Grows the reserve file back to `bytes`, and proves that `margin` more bytes fit by writing them too. Resolves to
+   * false if they do not fit.
    */
   async #restore(bytes: number, margin: number): Promise<boolean> {
     const { env } = this.#parts;

@@ -17,6 +17,7 @@ export const EXPORTED_DESCRIPTION = "export.json";
 const VERSION = 1;
 const KINDS: readonly string[] = ["memory", "concurrent", "onDisk"] satisfies readonly MachineKind[];
 
+/** The content of export.json: what is needed, besides the snapshot, to start a replica from an export. */
 export interface ExportDescription {
   readonly version: 1;
   readonly deploymentId: number;

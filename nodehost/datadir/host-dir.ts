@@ -55,6 +55,7 @@ interface IdentityFile extends Partial<StoredLevels> {
   readonly incarnation: number;
 }
 
+/** A held lock on a data directory, which keeps other processes from opening it. */
 export interface DirectoryLock {
   release(): Promise<void>;
 }
@@ -130,6 +131,7 @@ export async function readIdentity(files: Files, dataDir: string): Promise<Ident
   return checkIdentity(parsed, file);
 }
 
+/** The configured ids that a data directory must have. An id that is undefined is not checked. */
 export interface ExpectedIdentity {
   readonly hostId: HostId | undefined;
   readonly deploymentId: number | undefined;

@@ -9,6 +9,7 @@ import type { Files } from "../../shared/files/port.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import { type MachinePlace, replicaDirectoryName } from "../rsm/index.js";
 
+/** Creates, measures and removes the directories of a host's on-disk state machines. */
 export class StateMachineDirectories {
   readonly #files: Files;
   readonly #directory: string;

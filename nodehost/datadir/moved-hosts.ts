@@ -29,6 +29,7 @@ export interface EarlierIncarnation {
 
 type ProbeTransport = Pick<Transport, "beat" | "flush" | "peerAt">;
 
+/** Decides whether a known host that appears at a new address has moved, or is a copy of its data directory. */
 export class HostMoveVerifier {
   readonly #env: Env;
   readonly #transport: ProbeTransport;

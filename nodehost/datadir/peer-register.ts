@@ -38,11 +38,15 @@ interface Known {
   /** Where this incarnation accepts connections; empty if a version before 0.2 wrote the row. */
   raftAddress: string;
   /**
-   * Nonce of the previous incarnation, if this process has seen both. It tells two processes that run concurrently
-   * apart from a restored old copy.
+   * Nonce of the peer's previous incarnation, if this process has seen that incarnation as well as the current one. It
+   * classifies a later handshake with an older counter: with this nonce, two processes are running concurrently. With
+   * any other nonce, an old copy of the directory was restored.
    */
   earlierNonce: string;
-  /** Highest durable log sequence that any incarnation of this data set has acknowledged. */
+  /**
+   * The highest sequence number of the peer's log that any incarnation of this data set has acknowledged as durable. A
+   * peer that restarts with a shorter log runs on an outdated copy.
+   */
   sequence: number;
   /** The write that makes `counter` and `nonce` durable. Undefined when it is done, or failed and must be repeated. */
   saving: Promise<void> | undefined;
@@ -55,6 +59,7 @@ interface Origin {
   saved: boolean;
 }
 
+/** The identity of this host. `counter` is its incarnation, and `nonce` a random value chosen at this start. */
 export interface LocalHostIdentity {
   readonly hostId: HostId;
   readonly dataSetId: DataSetId;

@@ -5,8 +5,8 @@
  * Each write appends one line: the CRC as 8 hexadecimal digits, a space, and a JSON array of [key, value] pairs, where
  * null removes the key. Invariant: a line is written only when the previous one is durable. So only the last line can
  * be incomplete, and it is dropped. A bad line before a good one is damage (DL_ERR_LOGDB_CORRUPT). The whole file is
- * rewritten at open, when most of it is obsolete, and after a failed write, because later data in the same file could
- * not be trusted.
+ * rewritten in three cases: at open, when most of it is obsolete, and after a failed write. Data appended after a
+ * failed write could not be trusted.
  */
 import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -28,6 +28,7 @@ export interface RowFileOptions {
   readonly crc32: Crc32;
 }
 
+/** A small durable map from string to string, which is kept in memory and in one file. Each entry is a row. */
 export class RowFile {
   readonly #options: RowFileOptions;
   readonly #rows: Map<string, string>;
@@ -149,7 +150,8 @@ function readRows(bytes: Uint8Array, file: string, crc32: Crc32): Map<string, st
     else for (const [key, value] of changes) apply(rows, key, value);
     at = end + 1;
   }
-  // The file is only renamed to its final name when it has its first line.
+  // The file is only renamed to its final name when it has its first line. So a missing or bad first line is damage,
+  // and not an interrupted write.
   if (lines === 0 || badAt === 0) throw new OpError("DL_ERR_LOGDB_CORRUPT", damage(file, 0));
   return rows;
 }

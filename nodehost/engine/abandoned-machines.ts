@@ -12,6 +12,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import type { Replica } from "./replica.js";
 
+/** Closes the state machines of stopped replicas, and keeps track of those whose last update has not returned. */
 export class AbandonedStateMachines {
   readonly #env: Pick<Env, "timers" | "logger">;
   /**
@@ -24,9 +25,10 @@ export class AbandonedStateMachines {
   }
 
   /**
-   * Closes the replica's state machine, and resolves when it is closed or abandoned. It is abandoned only if it is
-   * stalled, or if waiting for it would delay a request of the masters. An application that stops a replica itself may
-   * rely on a long update being finished.
+   * Closes the replica's state machine, and resolves when it is closed or abandoned. To abandon it means to stop
+   * waiting for its running update. That happens only if it is stalled, or if waiting would delay a request of the
+   * masters. Otherwise this method waits, because an application that stops a replica itself may rely on a long update
+   * being finished.
    */
   async close(replica: Replica): Promise<void> {
     const { shardId, replicaId, rsm, isStalled, config } = replica;

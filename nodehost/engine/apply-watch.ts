@@ -33,8 +33,9 @@ const RETRY_TIMEOUTS = 10;
 const LEADER_BACKOFF_MS = 60_000;
 const LEADER_BACKOFF_MS_MAX = 3_600_000;
 /**
- * While a host is starting its replicas, only this many of its leaders look for a successor at a time. In a cold start
- * with thousands of shards, their queries would slow the start, and the first host to open would get every leader.
+ * Clients cannot reach a host that is still starting its replicas, so its leaders look for a successor. Only this many
+ * do so at a time. Without the limit, in a cold start with thousands of shards, their queries would slow the start, and
+ * the first host to finish starting would get every leader.
  */
 const OPENING_CASES_MAX = 32;
 /**
@@ -50,6 +51,9 @@ interface Case {
   nextHandOverMs: TimeMs;
 }
 
+/**
+ * Finds the replicas of this host that do not keep up with applying their entries, and moves their leaderships away.
+ */
 export class ApplyProgressMonitor {
   /** True until clients can reach this host. */
   isOpening = false;
@@ -73,7 +77,8 @@ export class ApplyProgressMonitor {
 
   /**
    * Checks the replicas; called on the host's tick. `steps` counts how often the engine has processed any replica.
-   * While it does not change, the host is idle, and scans for new replicas to check only if it is still starting.
+   * While `steps` does not change, the host is idle. The scan for further replicas that need watching is then skipped,
+   * unless the host is still starting.
    */
   tick(nowMs: TimeMs, steps: number): void {
     if (nowMs - this.#polledMs < POLL_MS) return;
@@ -96,7 +101,8 @@ export class ApplyProgressMonitor {
 
   /**
    * Answers another voter's query about the apply progress of `replica`. A damaged replica does not answer, because it
-   * could not take over from the asking replica. The caller flushes the transport, once for all queries of a frame.
+   * could not take over from the asking replica. The caller flushes the transport, once for all queries that arrived in
+   * one network frame.
    */
   onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
     if (!replica.serving || replica.rsm.damage !== undefined) return;
@@ -244,7 +250,7 @@ export class ApplyProgressMonitor {
     const { transport } = this.#ports;
     for (const [to, target] of replica.raft.membership.voters) {
       if (to === replica.replicaId) continue;
-      // Followers may have no connection with each other yet.
+      // Followers may have no connection with each other yet. `beat` opens one, for the next query.
       if (transport.peerAt?.(target) === undefined) transport.beat(target);
       else transport.send(target, { ...header(replica, to), type: HostMessageType.ApplyQuery });
     }

@@ -60,6 +60,7 @@ interface Restart {
   readonly code: "DL_ERR_DISK_FULL" | "DL_ERR_SHARD_NOT_READY";
 }
 
+/** Runs all replicas of one host, and connects them to its log, transport and snapshot store. */
 export class Engine {
   readonly #options: EngineOptions;
   readonly #replicas = new Map<ShardId, Replica>();

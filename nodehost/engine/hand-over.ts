@@ -1,6 +1,7 @@
 /**
  * Moves the leadership of a replica that cannot serve its clients: its disk is full, or it does not keep up with its
- * shard (apply-watch.ts). A replica in such a state ignores TimeoutNow, so the leadership does not come straight back.
+ * shard (apply-watch.ts). A replica in such a state ignores TimeoutNow, the Raft message that asks it to take over, so
+ * the leadership does not come straight back.
  *
  * Invariant: a leader steps down only while a voter that can succeed it is in contact and has the whole log. Without a
  * leader, even the clients of the healthy replicas would not be served.
@@ -67,8 +68,9 @@ export class Handovers {
 
   /**
    * Starts trying to transfer the replica's leadership; does nothing unless it leads. Without a `cause`, the reason is
-   * that it has no disk space for its writes. In that case only a client call or an append triggers this method: idle
-   * shards stay quiesced, because their elections would use up the space that the log reserves.
+   * that it has no disk space for its writes. In that case only a client call or an append triggers this method. Idle
+   * shards keep their leaders and stay quiesced, because their elections would use up the last disk space, which the
+   * log reserves for terms and votes.
    */
   begin(replica: HandoverReplica, cause?: HandoverCause): void {
     const { raft, electionTimeoutMs } = replica;

@@ -1,8 +1,9 @@
 /**
  * A fast path that passes heartbeats and their responses to the Raft core immediately, without waiting for a turn, the
- * engine's batched pass over its replicas (turn.ts). In a busy shard they are most of the messages, and rarely cause
- * more than one further message. Everything else that they cause is done in a turn. If the replica is already scheduled
- * for a turn, its heartbeats wait for that turn too, so that no message overtakes an earlier message.
+ * engine's batched pass over its replicas (turn.ts). In a busy shard, heartbeats and their responses are most of the
+ * messages. Handling one rarely needs more than sending one further message. Any other work that results from it is
+ * done in a turn. If the replica is already scheduled for a turn, its heartbeats wait for that turn too, so that no
+ * message overtakes an earlier message.
  */
 import { errorText } from "../../shared/errors.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
@@ -23,6 +24,7 @@ export interface HeartbeatFastPathPorts {
   settled(replica: Replica): void;
 }
 
+/** Passes heartbeats and their responses to the Raft core immediately, instead of queuing them for the engine. */
 export class HeartbeatFastPath {
   readonly #ports: HeartbeatFastPathPorts;
   /**

@@ -11,6 +11,7 @@ interface Job {
   readonly cost: number;
 }
 
+/** Runs asynchronous jobs in order, as many at a time as their costs fit into a budget. */
 export class JobQueue {
   readonly #budget: number;
   readonly #now: () => TimeMs;

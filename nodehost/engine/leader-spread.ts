@@ -21,6 +21,7 @@ export interface HostRestartSource {
   restartedSince(sinceMs: TimeMs): ReadonlySet<Target>;
 }
 
+/** Returns "idle" if the replica's shard is quiesced, so that it sends no heartbeats, and otherwise "active". */
 export function shardActivityOf({ raft }: Replica): ShardActivity {
   return raft.quiesced ? "idle" : "active";
 }

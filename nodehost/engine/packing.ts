@@ -1,7 +1,7 @@
 /**
  * Saves memory by packing the state of replicas that have been quiesced for a while into a compact form (raft/row.ts).
- * A shard in use quiesces between its requests, but stays unpacked, because each unpacking leaves garbage in the old
- * generation of the heap.
+ * A shard in use also quiesces (stops its heartbeats) between its requests. It stays unpacked, because each request
+ * would unpack it again, and each unpacking leaves garbage in the old generation of the heap.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "./replica.js";
@@ -10,10 +10,12 @@ const AFTER_ELECTION_TIMEOUTS = 10;
 const AFTER_MS_MAX = 5_000;
 const POLL_MS = 1_000;
 
+/** Finds the replicas that have been idle for a while, and converts their state into a form that needs less memory. */
 export class ReplicaPacker {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * The value of `steps` at the last scan, if all replicas were packed then. While it is unchanged, scans are skipped.
+   * The engine's count of processed replicas (`steps`) at the last scan, if that scan found all replicas in their
+   * compact form. While the count is unchanged, no replica can have left that form, so scans are skipped.
    */
   #doneAtSteps: number | undefined;
 

@@ -33,6 +33,7 @@ export interface ReachabilityPorts {
   readonly addressOf: (target: Target) => string | undefined;
 }
 
+/** Tracks, for each peer, in which directions messages pass between it and this host. */
 export class Reachability {
   readonly #ports: ReachabilityPorts;
   readonly #senders = new Set<HostId>();

@@ -41,8 +41,9 @@ import { type SnapshotRestoreListener, SnapshotRestorer } from "./snapshots/snap
 import { Snapshotter } from "./snapshots/snapshotter.js";
 
 /**
- * A caller that waits only for the commit does not wait for `update`, so a slow state machine does not delay its
- * proposals. That changes once this many commands are unapplied, which bounds the backlog of the state machine.
+ * A caller with `notifyCommit` waits only for the commit, and not for `update`. Its proposals are therefore admitted
+ * even if the state machine is slow. Once this many commands are unapplied, they are delayed like any other proposals,
+ * which bounds the backlog of the state machine.
  */
 const UNAPPLIED_COMMANDS_FREE = 1024;
 
@@ -76,6 +77,7 @@ interface BeatPort {
   tickCore(replica: Replica, nowMs: TimeMs): void;
 }
 
+/** One replica on this host: its Raft core, its state machine and its pending requests. */
 export class Replica
   implements RsmSink, ApplyLoopListener, SnapshotRestoreListener, SnapshottingReplica, Timed, WatchedReplica
 {
@@ -373,8 +375,8 @@ export class Replica
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker;
     if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
-    // A shard with nothing in flight gets twice the limit of the host's log, so that it can overtake the shards that
-    // have filled that log.
+    // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
+    // the shard can overtake those that have filled it.
     return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
   }
 
@@ -385,8 +387,9 @@ export class Replica
   }
 
   /**
-   * The masters' own shard must work under any load. Without a leader, the core drops a proposal immediately. During a
-   * leadership transfer, however, proposals wait for the new leader, and a whole backlog would enter its log together.
+   * True if proposals are exempt from the log's admission control. The masters' own shard is exempt, because it must
+   * work under any load. So is a shard without a leader, because the core drops its proposals immediately. A leadership
+   * transfer is no exemption: proposals then wait for the new leader, and a whole backlog would enter its log together.
    */
   #needsNoWindow(nowMs: TimeMs): boolean {
     return this.shardId === 0 || (this.raft.leaderId === 0 && !this.raft.isChangingLeader(nowMs));
@@ -466,9 +469,9 @@ export class Replica
   }
 
   /**
-   * True if the request must be rejected because the state machine is damaged or stalled. A stall may end, so it
-   * rejects only remote callers, and callers in this process wait. Entries that never reach the state machine are
-   * accepted even if its data is damaged, unless it has halted.
+   * True if the request must be rejected because the state machine is damaged or stalled. During a stall only remote
+   * callers are rejected, because they can try another host. Callers in this process wait, because the stall may end.
+   * Entries that never reach the state machine are accepted even if its data is damaged, unless it has halted.
    */
   #isTurnedAway({ isRemote }: RequestState, type: EntryType = EntryType.Application): boolean {
     if (this.yields) return type === EntryType.Application || this.rsm.isHalted === true;
@@ -584,8 +587,8 @@ export class Replica
   }
 
   /**
-   * Records the duration of `apply` as application time of this host's calls, but only while the replica has pending
-   * proposals of its own.
+   * Reports the duration of `apply` to the overload meter, as time that application code spent on this host's calls. It
+   * counts only while the replica has pending proposals of its own.
    */
   chargeApply(tookMs: number): void {
     if (this.openProposals > 0) this.#ports.slicer.calls.meter.addApplying(tookMs);
@@ -724,7 +727,8 @@ export class Replica
     }
     for (const dropped of out.dropped) this.#tracker.drop(dropped);
     if (out.dropped.length > 0 && this.#tracker.isWaiting) this.ready();
-    // Use `#tracker`, which creates a tracker if necessary, because it also logs the promotions that nobody requested.
+    // Use `#tracker`, which creates a tracker if there is none. A promotion can end without any open request, and the
+    // tracker must still log it.
     if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker.leading.ended(out);
     for (const request of out.snapshotRequests) this.snapshotter.send(request);
     if (out.leader !== undefined && this.working) {
@@ -739,8 +743,8 @@ export class Replica
   #persist(update: RaftUpdate): void {
     const { hardState, blocks, snapshot } = update;
     const parts = { shardId: this.shardId, replicaId: this.replicaId, hardState, blocks };
-    // A leader without disk space transfers its leadership. It does not refuse the proposals that followers forward,
-    // and they would fill its memory.
+    // A leader without disk space transfers its leadership. It does not refuse the proposals that followers forward, so
+    // these would fill its memory if it kept leading.
     if (this.raft.role === "leader" && this.#ports.capacity.answerOf(this).handover === "atOnce")
       this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);

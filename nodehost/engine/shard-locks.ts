@@ -1,6 +1,7 @@
 /** Allows one start, stop or removal at a time per shard. */
 import type { ShardId } from "../../shared/types/ids.js";
 
+/** One lock per shard, which is held while a replica of the shard is started, stopped or removed. */
 export class ShardLocks {
   readonly #held = new Map<ShardId, Promise<void>>();
 

@@ -17,9 +17,10 @@ const HANG_FACTOR = 20;
 const FIRST_TRIALS = 16;
 
 /**
- * While commands wait in front of the log, appends stay short even on a slow disk. The disk then counts as slow once a
- * peer has been ahead by the fraction `share` of the pending entries at every tick for `afterMs`. Each check visits all
- * replicas, so if no peer is ahead, the next check waits for `pauseMs`.
+ * While commands are held back before they enter the log, appends stay short even on a slow disk. The disk is then
+ * compared with the peers' disks instead. A peer is ahead if it has made durable more than the fraction `share` of the
+ * entries that are pending here. The disk counts as slow once a peer has been ahead at every tick for `afterMs`. Each
+ * check visits all replicas, so if no peer is ahead, the next check waits for `pauseMs`.
  */
 const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
 
@@ -27,7 +28,9 @@ export interface SlowDiskPorts {
   readonly rttMs: number;
   readonly logger: Logger;
   readonly appendAgeMs: () => number;
-  /** True while commands wait in front of the log. That keeps appends short, however slow the disk is. */
+  /**
+   * True while commands are held back before they enter the log. That keeps appends short, however slow the disk is.
+   */
   readonly isHoldingBack?: () => boolean;
 }
 
@@ -42,14 +45,16 @@ export interface SlowDiskReplica {
 /**
  * Detects that this host's log disk is slow, and transfers its leaderships to other hosts.
  *
- * The target of a transfer must be a host with a faster disk. A host qualifies if, when the append had run for half the
- * tolerated time, it had acknowledged most of the entries that were not yet durable here. If all disks are equally
- * slow, no host is known to be faster, and the leaders stay: their heartbeats need no disk, and each transfer would
- * only cost an election. If a transfer does not succeed within an election timeout, the leader steps down.
+ * The target of a transfer must be a host with a faster disk. The hosts are compared when the slow append has run for
+ * half the tolerated time. A host qualifies if it has by then acknowledged most of the entries that are not yet durable
+ * here. If all disks are equally slow, no host is known to be faster, and the leaders stay: their heartbeats need no
+ * disk, and each transfer would only cost an election. If a transfer does not succeed within an election timeout, the
+ * leader steps down.
  *
  * That evidence can mislead: on a shared disk, a peer may have finished its write just before the disk stalled for all
  * hosts. So only a few leaderships move at first. The remaining leaderships follow if one of these shards elects a
- * leader while the append is still pending here, because votes must be durable.
+ * leader while the append is still pending here. Votes must be durable, so such an election proves that the other disks
+ * work.
  *
  * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
  * then, and so does the vote for a successor: the shard would only lose its leader.
@@ -133,8 +138,8 @@ export class SlowDiskMonitor {
   }
 
   /**
-   * Returns the age of the backlog, which is treated like the age of one long append: how long some peer has stayed far
-   * ahead of this disk, minus `BACKLOG.afterMs`.
+   * Returns for how long some peer has stayed far ahead of this disk, minus `BACKLOG.afterMs`. While commands are held
+   * back, appends are too short to reveal a slow disk, so the caller treats this time like the age of one long append.
    */
   #backlogAgeMs(replicas: Iterable<SlowDiskReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};
@@ -189,9 +194,9 @@ export class SlowDiskMonitor {
 }
 
 /**
- * Returns the hosts that have made durable more than the fraction `share` of the entries that this host's leaders have
- * not made durable yet. A host with an equally slow disk is often ahead by a few entries, because its writes end at
- * other moments.
+ * Returns the hosts whose disks are ahead of this host's. Of the entries that this host's leaders have not made durable
+ * yet, such a host has made more than the fraction `share` durable. A small lead proves nothing: a host with an equally
+ * slow disk is often ahead by a few entries, because its writes end at other moments.
  */
 function hostsAhead(replicas: Iterable<SlowDiskReplica>, share: number): Set<Target> {
   const leads = new Map<Target, number>();

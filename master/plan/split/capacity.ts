@@ -26,12 +26,13 @@ const HEAP_FACTOR_MAX = 32;
 /** A safety factor, because this shard's objects may use more heap per encoded byte than the host's other objects. */
 const UNEVEN_FACTOR = 2;
 /**
- * An on-disk child keeps its tasks, messages and stored answers in memory twice, until it has written them to its file.
+ * The heap that a split of an on-disk shard needs, as a multiple of the size of its tasks, messages and stored answers.
+ * A child keeps these in memory twice, until it has written them to its file.
  */
 const MIRROR_FACTOR = 2;
 /**
- * The fraction of the free heap that stored answers may use after the split, which duplicates them. It is half of the
- * host's budget for stored answers, above which the host's shards refuse commands.
+ * The fraction of the free heap that stored answers may use after the split, which copies them to both children. This
+ * fraction is half of the host's budget for stored answers. Above that budget, the host's shards refuse commands.
  */
 const COPIED_SHARE = 1 / 8;
 

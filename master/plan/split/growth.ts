@@ -41,6 +41,7 @@ export interface GrowthPlan {
   readonly waits: readonly GrowthWait[];
 }
 
+/** Plans the next split of each keyspace that needs more shards. At most one split begins per planning pass. */
 export function growKeyspaces(ctx: PlanContext): GrowthPlan {
   const actions: PlannedAction[] = [];
   const waits: GrowthWait[] = [];
@@ -76,7 +77,10 @@ export function planRequestedSplit(view: PlanView, wish: SplitCandidate): Reques
 export interface GrowthForecast {
   readonly obstacle: SplitRefusal | undefined;
   readonly lines: readonly string[];
-  /** Why the split needs the consent of an operator. Empty if no consent is needed. */
+  /**
+   * Why the split needs the consent of an operator: it would pause its shard for a long time. Empty if no consent is
+   * needed.
+   */
   readonly against: string;
 }
 
@@ -154,8 +158,8 @@ function countWishes(keyspace: KeyspaceRecord, wanted: number): SplitCandidate[]
 }
 
 /**
- * Returns the shards that must be split to get `wanted` slot ranges that are as equal as possible. The shards with the
- * most slots come first.
+ * Each shard of a keyspace owns a range of hash slots, and thus a part of the keys. Returns the shards that must be
+ * split to get `wanted` slot ranges that are as equal as possible. The shards with the most slots come first.
  */
 function sharesOf(keyspace: KeyspaceRecord, wanted: number): Share[] {
   if (wanted <= keyspace.ranges.length) return [];

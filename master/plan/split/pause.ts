@@ -16,8 +16,8 @@ const BYTES_PER_MS: Readonly<Record<ObjectStorage, number>> = { memory: 28 * 1_0
 const ITEM_BYTES: Readonly<Record<ObjectStorage, number>> = { memory: 200, disk: 500 };
 
 /**
- * How much slower a split is on a busy host, which gives it only half of its CPU time and shares its disk with other
- * shards.
+ * How much slower a split is on a busy host. Such a host gives the split only half of the CPU time, and other shards
+ * use the same disk.
  */
 const BUSY_FACTOR = 2.5;
 
@@ -36,20 +36,25 @@ export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStor
 }
 
 /**
- * Describes the expected pause, and also the pause on busy hosts if that would be long. Whether an operator must
- * consent depends only on the expected pause.
+ * Describes the expected pause, for example "about 3 s, or 6 s on busy hosts". The second figure appears only if it
+ * exceeds `SPLIT_PAUSE_MS_MAX`. It is only information: whether an operator must consent to the split depends on the
+ * first figure alone.
  */
 export function pauseText(expectedMs: number): string {
   const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);
   return `about ${secondsText(expectedMs)}${busyMs > SPLIT_PAUSE_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
 }
 
-/** Describes a shard by its size or by its number of items, whichever determines its weight. */
+/**
+ * Returns a phrase that says how large a shard is, for a message about its split. The phrase gives the number of items
+ * if that number determines how long the split takes (see `splitWeightOf`), and otherwise the size in bytes.
+ */
 export function splitWeightText(load: ShardLoad | undefined, storage: ObjectStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
   return splitWeightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
 }
 
+/** Formats a duration in seconds, rounded up to one decimal. For example, 1,420 ms becomes "1.5 s". */
 export function secondsText(ms: number): string {
   return `${Math.ceil(ms / 100) / 10} s`;
 }

@@ -45,6 +45,7 @@ export interface SplitRefusal {
   readonly text: string;
 }
 
+/** A split that may begin now: the command that begins it, and a description of its effects. */
 export interface PlannedSplit {
   readonly command: Extract<Command, { readonly kind: "beginSplit" }>;
   readonly expectedPauseMs: number;
@@ -58,7 +59,10 @@ export interface PlannedSplit {
 export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
   /** The texts of `PlannedSplit.cautions`. They are part of `lines`, too. */
   readonly warnings: readonly string[];
-  /** Why the split needs the consent of an operator. Empty if no consent is needed. */
+  /**
+   * Why the split needs the consent of an operator: it would pause its shard for a long time. Empty if no consent is
+   * needed.
+   */
   readonly against: string;
 }
 
@@ -74,6 +78,7 @@ export function keyspaceObstacle(
   return other && { kind: "noObjects", app: other.info.app };
 }
 
+/** Checks whether the shard may be split now. Returns the planned split, or the obstacle that prevents it. */
 export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit | SplitObstacle {
   const { keyspace, shardId, reason } = wish;
   const { db, wallClockMs: atMs } = ctx.view;
@@ -148,14 +153,16 @@ export function longPauseObstacle(shardId: ShardId, pauseMs: number): SplitObsta
   return pauseMs <= SPLIT_PAUSE_MS_MAX ? undefined : { kind: "longPause", shardId, pauseMs };
 }
 
+/** Explains that the pause of a split is so long that an operator must consent. Returns "" for a shorter pause. */
 export function longPauseText(shardId: ShardId, pauseMs: number): string {
   const obstacle = longPauseObstacle(shardId, pauseMs);
   return obstacle === undefined ? "" : splitObstacleText(obstacle);
 }
 
 /**
- * Returns the first slot of the second child. The range is usually halved. But if it is to become three shards on the
- * way to `toward` shards, it is cut after a third, so that all three end up equal.
+ * Decides where a shard's range of hash slots is cut, and returns the first slot of the second child. The range is
+ * usually halved. But suppose that the keyspace grows to `toward` shards, and this range must become three of them. It
+ * is then cut after a third, so that a later split of the rest gives three equal shards.
  */
 function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
   const slots = lastSlot - firstSlot + 1;
@@ -170,8 +177,8 @@ function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObs
   const open = openSplits(db).find(({ keyspace }) => keyspace === name);
   if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
   if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
-  // Every shard of the keyspace needs a leader, because the parent stays frozen until its messages to the other shards
-  // are delivered.
+  // Every shard of the keyspace needs a leader, because the shard that is split serves no calls until its objects'
+  // messages to the other shards are delivered.
   const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   return down && { kind: "noLeader", keyspace: name, firstSlot: down.firstSlot };
 }

@@ -1,12 +1,13 @@
 /**
- * Continues the split of a parent shard into two children (docs/internals/splitting.md). The parent is frozen while the
- * children are created. The split is "published" when shard 0 gives the slots to the children, which then thaw while
- * the parent retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues
- * where its predecessor stopped.
+ * Continues the split of a parent shard into two children (docs/internals/splitting.md). The parent is frozen, which
+ * means that it serves no calls, while the children are created. The split is "published" when shard 0 gives the
+ * parent's hash slots, and thus its keys, to the children. The children then thaw (begin to serve), and the parent
+ * retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues where its
+ * predecessor stopped.
  *
  * Invariants: a parent is told to thaw only after shard 0 has recorded the abort. Children are told to thaw, and a
- * parent to retire, only after shard 0 has recorded the publication. A frozen shard serves nothing, so a split
- * continues during a warm-up, an outage, a hold and a pause of the scheduler.
+ * parent to retire, only after shard 0 has recorded the publication. A frozen shard serves nothing, so a split must not
+ * wait: it continues during a new leading master's warm-up, an outage, a hold and a pause of the scheduler.
  */
 import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -35,8 +36,9 @@ import type { AwaitedSplitStep, Wait } from "../waits.js";
 import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /**
- * The fractions of `pauseMaxMs` for which a split waits until the parent has delivered its outgoing messages
- * (`SEAL_SHARE`), and until the children's non-voting members exist (`NON_VOTING_SHARE`).
+ * Two timeouts, as fractions of the time limit of the whole split (`pauseMaxMs`). `SEAL_SHARE` limits the wait until
+ * the parent has delivered its outgoing messages. `NON_VOTING_SHARE` limits the wait until the children's non-voting
+ * members exist.
  */
 const SEAL_SHARE = 1 / 3;
 const NON_VOTING_SHARE = 1 / 10;
@@ -52,8 +54,9 @@ interface Running {
 }
 
 /**
- * True if the shard is in an open split, or reports a split phase that differs from what shard 0 expects. If false,
- * `continueSplit` has nothing to do.
+ * True if a split of the shard is in progress. Also true if the shard's leader reports another split phase than shard 0
+ * expects, which is "retired" after a completed split, and otherwise "open". If false, `continueSplit` has nothing to
+ * do.
  */
 export function isInSplit({ view }: PlanContext, shardId: ShardId, leader: LeaderClaim | undefined): boolean {
   const split = view.db.splits.get(shardId);
@@ -103,8 +106,9 @@ export function continueSplit(
 function prepare(running: Running, facts: ShardFacts | undefined): OperationOutcome {
   const { ctx, shard, split, operation, doing } = running;
   const { shardId, splitId, pauseMaxMs } = split;
-  // If the shards report that the split was published, record that instead of aborting. Masters that were restored from
-  // a backup may have lost the publication, and the children may have applied commands since.
+  // A retired parent or a serving child proves that the split was published: the children have taken over the keys.
+  // Masters that were restored from a backup may have lost that record. Record it again instead of aborting, because
+  // the children may have applied commands since.
   const wasPublished =
     hasReported(ctx, shardId, splitId, "retired") ||
     split.children.some((child) => hasReported(ctx, child.shardId, splitId, "open"));
@@ -150,9 +154,10 @@ function freeze({ ctx, shard, split, doing }: Running): OperationOutcome {
 }
 
 /**
- * Asks the hosts to create the children's replicas, and publishes the split when they are ready. It waits for every
- * voting member. A member that was missing at the publication would have to be replaced, and until then the child could
- * not survive a failure that its parent would survive.
+ * Asks the hosts to create the children's replicas, and publishes the split when they are ready, which hands the
+ * parent's keys to the children. It waits for every voting member, and not only for a quorum. A member that was missing
+ * at the publication would have to be replaced, and until then the child could not survive a failure that its parent
+ * would survive.
  */
 function createChildren(running: Running): OperationOutcome {
   const { ctx, split, operation, doing } = running;
@@ -195,7 +200,7 @@ function missingReplicas({ view: { reports } }: PlanContext, { children }: Split
 /**
  * Builds the requests that create the children's replicas on one host. A single request creates both children from the
  * parent's data, except on a witness. A replica id must never start on another data set than the one that it was
- * assigned to.
+ * assigned to. So a replica is left out if its host now has another data set.
  */
 function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
   const { ctx, shard, split, doing: text } = running;
@@ -246,8 +251,9 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Operatio
 }
 
 /**
- * Finishes a published split: retires the parent, and waits until both children have thawed. The requests to thaw are
- * sent by `reconcileSplit`, when the planner checks each child.
+ * Finishes a split after shard 0 has given the parent's keys to the children. It retires the parent, and waits until
+ * both children have thawed, which means that they serve calls. The requests to thaw are sent by `reconcileSplit`, when
+ * the planner checks each child.
  */
 function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): OperationOutcome {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
@@ -261,8 +267,8 @@ function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, d
 }
 
 /**
- * Thaws the parent after an aborted split. The thaw is needed even if the shard was never seen frozen, because it makes
- * the shard refuse a freeze request that is still in flight.
+ * Thaws the parent after an aborted split, so that it serves calls again. The thaw is needed even if the shard was
+ * never seen frozen, because it makes the shard refuse a freeze request that is still in flight.
  */
 function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): OperationOutcome {
   const { splitId } = split;
@@ -280,9 +286,10 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
 }
 
 /**
- * Handles a shard whose reported split phase differs from what shard 0 says. There are three cases: a child that was
- * just published, a shard that lost a freeze, thaw or retire command when it was recovered from a lost quorum, and a
- * shard whose split the masters lost when they were restored from a backup.
+ * Handles a shard whose reported split phase differs from what shard 0 says. There are three cases:
+ * - The shard is a child whose split was just published, and it has yet to thaw (begin to serve).
+ * - The shard was recovered from a lost quorum, and thereby lost a freeze, thaw or retire command.
+ * - The masters were restored from a backup, and thereby lost the record of the shard's split.
  */
 function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationOutcome {
   const { db } = ctx.view;

@@ -1,7 +1,7 @@
 /**
  * Handles splits that shard 0 does not know, because it was restored from an older backup. The shards themselves are
- * then authoritative: a retired parent names its children, which the recovery of the masters has adopted as ordinary
- * shards.
+ * then authoritative: a shard that was split (a retired parent) reports the ids of its children. The recovery of the
+ * masters has adopted these children as ordinary shards.
  *
  * Invariant: the parent of such a split is thawed only if none of its children can have applied a command.
  */
@@ -15,7 +15,10 @@ import type { PlanView } from "../types.js";
 import { wasSplitText } from "../wait-text.js";
 import type { UnknownSplitState } from "../waits.js";
 
-/** Records a split that shard 0 does not know, from the report of its retired parent, once all children are known. */
+/**
+ * Records a completed split that shard 0 does not know. The shard that was split (the parent) names its children in
+ * `report`. The split is recorded only when shard 0 knows all of these children as shards.
+ */
 export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): OperationOutcome {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
@@ -32,9 +35,9 @@ export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: S
 }
 
 /**
- * True if it is certain that no child of the split has been thawed. The children were created on the parent's hosts, so
- * all of these hosts must be reporting. A child with unapplied entries counts as thawed, because one of those entries
- * may be the thaw.
+ * True if it is certain that no child of the split has been thawed, that is, allowed to serve calls. The children were
+ * created on the parent's hosts, so all of these hosts must be reporting. A child with unapplied entries counts as
+ * thawed, because one of those entries may be the thaw.
  */
 export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
   const { reports } = ctx.view;
@@ -51,8 +54,8 @@ export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId
 }
 
 /**
- * Finds a shard that reports one of `shardIds` as its child, although shard 0 has not recorded that split. Only that
- * parent knows the slots of its children then.
+ * Finds a shard that reports one of `shardIds` as its child, although shard 0 has not recorded that split. In that
+ * case, only this parent knows which hash slots, and thus which keys, belong to each child.
  */
 export function findUnrecordedSplitParent({ db, reports }: PlanView, shardIds: readonly ShardId[]) {
   for (const { shardId, tombstone } of db.shards.values()) {

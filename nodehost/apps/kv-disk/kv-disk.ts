@@ -31,6 +31,7 @@ export function kvDiskApp(options: KvOptions = {}): App {
   return { name: "kv-disk", kind: "onDisk", create: (_shard, _replica, place) => new KvDisk(place.dataDir, options) };
 }
 
+/** The state machine of the app `kv-disk`: a key-value map in LMDB. */
 export class KvDisk implements OnDiskStateMachine {
   /** @internal */
   readonly pieceBytes = FEED_BYTES;
@@ -126,8 +127,8 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /**
-   * Returns a `TableView`. The return type does not name it, because the published declarations would then import those
-   * of lmdb, which do not compile.
+   * Returns a `TableView`. The return type does not name that class, because Drumline's published type declarations
+   * would then import the type declarations of the `lmdb` package, which do not compile.
    */
   prepareSnapshot(): { close(): void } {
     return this.#opened.view();
@@ -185,7 +186,8 @@ export class KvDisk implements OnDiskStateMachine {
 }
 
 /**
- * The unpatched `update` method. It is captured when the module loads, because an application may also patch the
+ * The `update` method as it is defined here. `partialUpdate` stands in only for this method, and not for one that an
+ * application has put in its place. It is captured when the module loads, because an application may also patch the
  * prototype.
  */
 const ORIGINAL_UPDATE = KvDisk.prototype.update;

@@ -12,7 +12,9 @@ import { extendPairHash, type PairHash, startPairHash } from "../kv/kv-hash.js";
 /** Maximum size of a key in `kv-disk`. LMDB limits it; see its option maxKeySize. */
 export const KV_DISK_KEY_BYTES_MAX = 1024;
 
+/** The LMDB key of the record that holds the table's log index, count and hash. */
 export const METADATA_KEY = Buffer.from([0]);
+/** The LMDB keys of all key-value pairs lie between this key and `PAIR_RANGE_END`. */
 export const PAIR_RANGE_START = Buffer.from([1]);
 export const PAIR_RANGE_END = Buffer.from([2]);
 const METADATA_VERSION = 2;
@@ -21,6 +23,7 @@ const CRC_BYTES = 4;
 const HASH_BYTES = 8;
 const SHOWN_KEY_LENGTH = 64;
 
+/** The value stored under one key, with the hash of the key and the value. */
 export interface Pair {
   readonly value: string;
   readonly hash: PairHash;
@@ -33,6 +36,7 @@ export interface TableTotals {
   readonly hash: PairHash;
 }
 
+/** The content of a table's metadata record. */
 export interface TableMetadata extends TableTotals {
   /** A snapshot is being restored, so the table is incomplete. */
   readonly incomplete: boolean;
@@ -48,6 +52,7 @@ export function nameOf(key: Buffer): string {
   return key.toString("latin1", 1);
 }
 
+/** Encodes the LMDB value of a key-value pair: its hash, followed by its value. */
 export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(HASH_BYTES + value.length);
   bytes.writeInt32LE(a, 0);
@@ -56,6 +61,7 @@ export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
   return bytes;
 }
 
+/** Decodes the LMDB value of the key `name`, and verifies its hash. Throws DL_ERR_LOGDB_CORRUPT. */
 export function decodePair(bytes: Buffer, name: string, file: string): Pair {
   const value = bytes.subarray(HASH_BYTES);
   const hash = extendPairHash(startPairHash(name), value);
@@ -67,6 +73,7 @@ export function decodePair(bytes: Buffer, name: string, file: string): Pair {
   return { value: value.toString("latin1"), hash };
 }
 
+/** Encodes a table's metadata record, with its CRC. */
 export function encodeMetadata({ index, count, hash }: TableTotals, incomplete: boolean): Buffer {
   const bytes = Buffer.alloc(METADATA_BYTES + CRC_BYTES);
   bytes.writeUInt8(METADATA_VERSION, 0);

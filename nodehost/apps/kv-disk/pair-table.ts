@@ -1,9 +1,9 @@
 /**
  * The pairs of one kv-disk state machine in LMDB, and newer changes in memory. The changes are in layers, the newest
- * one last. The last layer receives new changes. `flush` freezes it, writes all frozen layers in one transaction
- * together with their index, count and hash, and drops them when that is durable. So state and index become durable
- * together, updates do not wait for the disk, and a point-in-time view consists of a read transaction and the layers
- * that exist at that time.
+ * one last. The last layer receives new changes. `flush` freezes that layer, and writes all frozen layers in one
+ * transaction, together with their index, count and hash. It drops them when the transaction is durable. So state and
+ * index become durable together, and updates do not wait for the disk. A point-in-time view consists of a read
+ * transaction and the layers that exist at that time.
  *
  * Layout, little-endian: key 0x00 = the metadata record (u8 version 2, u8 1 while a snapshot is being restored, f64
  * index, f64 count, u32 and u32 hash, u32 CRC of all that); key 0x01 and the pair's key = u32 and u32 hash of the pair,
@@ -34,7 +34,10 @@ import {
 } from "./pair-codec.js";
 import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./table-open.js";
 
-/** A layer is flushed at this size at the latest, so that one transaction blocks this thread only briefly. */
+/**
+ * A layer, which is a set of changes in memory, is written to LMDB at this size at the latest, so that one transaction
+ * blocks this thread only briefly.
+ */
 const LAYER_PAIRS_MAX = 1024;
 const LAYER_BYTES_MAX = 512 * 1024;
 /** Heap overhead of a changed pair, besides its key and value. */
@@ -50,6 +53,7 @@ interface Layer {
   sums: TableTotals | undefined;
 }
 
+/** The key-value pairs of one `kv-disk` replica: those in LMDB, and the newer changes that are still in memory. */
 export class PairTable implements KvPairs {
   readonly #opened: OpenTable;
   readonly #writer: LmdbWriter;
@@ -283,7 +287,10 @@ export class PairTable implements KvPairs {
     }
   }
 
-  /** Freezes the last layer, if it has changes. Frozen layers do not change any more. */
+  /**
+   * Freezes the newest layer of in-memory changes, unless it has none, and begins a new layer for later changes. Frozen
+   * layers do not change any more.
+   */
   #freeze(): void {
     const active = this.#active;
     if (active.pairs.size === 0 && this.#index === this.#frozenIndex) return;
@@ -307,14 +314,15 @@ export class PairTable implements KvPairs {
         else void this.#db.put(keyOf(key), encodePair(pair.hash, Buffer.from(pair.value, "latin1")));
       }
     });
-    // Reads find the written pairs from here on, because lmdb ends its read transaction before it resolves a write.
+    // The written layers can be dropped from memory. Reads find their pairs in LMDB from here on, because lmdb ends its
+    // read transaction before it resolves a write.
     this.#layers = this.#layers.slice(frozen.length);
     this.#flushedIndex = sums.index;
   }
 
   /**
-   * Runs `change` as one transaction, and resolves when it is durable. Writes within a batch have no promises of their
-   * own, hence `void`.
+   * Runs `change` as one transaction, and resolves when it is durable. The writes within an LMDB batch have no promises
+   * of their own, so callers discard their results with `void`.
    */
   async #commit(change: () => void): Promise<void> {
     await this.#writer.commit(() => this.#db.batch(change));
@@ -373,7 +381,8 @@ export class TableView {
       if (pair !== null) count += 1;
       yield pair === null ? undefined : { key, value: pair.value };
     }
-    // The receiver of the snapshot would notice missing pairs too, but could not tell whose data is damaged.
+    // The receiver of the snapshot would notice missing pairs too, but could not tell whether its own data or the
+    // sender's is damaged.
     if (count !== this.count) throw corrupt(file, `pairs are missing: ${count} are there, ${this.count} should be`);
   }
 

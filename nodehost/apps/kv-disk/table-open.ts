@@ -1,6 +1,7 @@
 /**
- * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). If the file is suspect, and for a small
- * table after a clean stop, the pairs are also compared with the stored count and hash, to detect missing ones.
+ * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). In two cases, the pairs are also compared
+ * with the stored count and hash, to detect missing pairs: if the file is suspect, and if the table is small and was
+ * stopped cleanly.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
@@ -27,8 +28,10 @@ const SMALL_BYTES = 16 * 1024 * 1024;
 /** MDB_PAGE_NOTFOUND and MDB_CORRUPTED. */
 const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
 
+/** The LMDB database of a `kv-disk` table. */
 export type PairDb = RootDatabase<Buffer, Buffer>;
 
+/** A `kv-disk` table that has been opened: its LMDB database, and the totals from its metadata record. */
 export interface OpenTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | "isCold" | "isUnchecked"> {
   readonly db: PairDb;
   readonly directory: string;

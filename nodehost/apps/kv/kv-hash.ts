@@ -27,6 +27,7 @@ export function startPairHash(key: string): PairHash {
   return { a: mix32(a ^ key.length), b: mix32(b + key.length) };
 }
 
+/** Returns the hash of a pair after the bytes `value` have been appended to its value. */
 export function extendPairHash(hash: PairHash, value: Uint8Array): PairHash {
   let { a, b } = hash;
   for (let i = 0; i < value.length; i++) {

@@ -22,6 +22,7 @@ export const KV_SLICE_BYTES = 64 * 1024;
  */
 const SLICES_PER_TURN = 8;
 
+/** The options of `writeKvSnapshot`: how it is canceled, and how it yields to the event loop. */
 export interface KvSaveOptions {
   readonly signal: AbortSignal;
   /** Yields to the event loop. If undefined, the only pauses are those of awaiting the sink. */
@@ -41,6 +42,7 @@ export interface KvSnapshotView {
   pairs(): Iterable<{ readonly key: string; readonly value: string } | undefined>;
 }
 
+/** Writes a snapshot of the view's pairs to the sink, in small batches. */
 export async function writeKvSnapshot(view: KvSnapshotView, sink: SnapshotSink, options: KvSaveOptions): Promise<void> {
   const header = new ByteWriter(64).u32(MAGIC).u64(view.count).text(view.hash);
   options.signal.throwIfAborted();

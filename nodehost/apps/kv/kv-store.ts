@@ -13,11 +13,15 @@ import { SortedKeys } from "../../../shared/sorted-keys.js";
 import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
 import { extendPairHash, type PairHash, StateHash, startPairHash } from "./kv-hash.js";
 
+/** One key and its value in a `KvStore`. */
 export interface KvPair {
   readonly key: string;
   readonly value: string;
   readonly hash: PairHash;
-  /** Number of the last view that has returned this pair, in its current or an earlier form. */
+  /**
+   * Snapshots read the store through numbered views (`KvView`). This is the number of the last view that has returned
+   * this key, with its current or an earlier value.
+   */
   seenBy: number;
 }
 
@@ -27,6 +31,7 @@ export interface KvPair {
  */
 const PAIR_BYTES = 190;
 
+/** The key-value pairs of one `kv` replica, in memory. */
 export class KvStore {
   readonly #pairs = new Map<string, KvPair>();
   readonly #order = new SortedKeys();

@@ -28,6 +28,7 @@ export function kvApp(options: KvOptions = {}): App {
   return { name: "kv", kind: "concurrent", create: () => new KvMachine(options) };
 }
 
+/** The state machine of the app `kv`: a key-value map in memory. */
 export class KvMachine implements ConcurrentStateMachine {
   /** @internal */
   readonly pieceBytes = KV_SLICE_BYTES;

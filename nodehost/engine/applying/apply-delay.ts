@@ -9,15 +9,17 @@ export const LATE_MS = 100;
 /** Weight of the newest entry in the moving average. */
 const NEWEST = 0.25;
 /**
- * The delays of late entries add up in a leaky bucket, and the replica counts as often late once the bucket holds
- * `OFTEN_MS`. One entry adds at most a third of that, so that a single long command or a pause of the process is not
- * enough.
+ * The delays of late entries are added to a sum that shrinks over time (a leaky bucket). The replica counts as often
+ * late once the sum reaches `OFTEN_MS`. One entry adds at most `ENTRY_MS_MAX`, so that a single long command or a pause
+ * of the process is not enough.
  */
 const OFTEN_MS = 3_000;
 const ENTRY_MS_MAX = 1_200;
 const BUCKET_MS_MAX = 4_000;
 const LEAK_PER_MS = 0.1;
-/** A late entry counts for `peakDelayMs` for this long, plus its own delay. */
+/**
+ * After a late entry is applied, `peakDelayMs` still reports its delay for this long, plus the length of that delay.
+ */
 const PEAK_MS = 2_000;
 
 /** Measures how long one replica's committed entries wait until they are applied. */

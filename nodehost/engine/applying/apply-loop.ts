@@ -21,6 +21,7 @@ export interface ApplyLoopListener {
   onFailed(error: unknown): void;
 }
 
+/** Applies one replica's committed entries to its state machine, within a time budget per call. */
 export class ApplyLoop {
   readonly #rsm: ReplicaStateMachine;
   readonly #owner: ApplyLoopListener;

@@ -14,7 +14,9 @@ import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { LATE_MS } from "./apply-delay.js";
 
-/** A replica counts as stalled this long after another voter has applied the entry that it is still working on. */
+/**
+ * A replica counts as stalled if it is still working on an entry this long after another voter has applied that entry.
+ */
 export const STALLED_MS = 2_000;
 /**
  * A replica that makes no progress for this long is "stuck", unless it counts as stalled because another voter is
@@ -22,8 +24,8 @@ export const STALLED_MS = 2_000;
  */
 const STUCK_MS = 5_000;
 /**
- * A replica is slow if its entries wait `SLOW_FACTOR` times as long as another voter's entries. It has recovered below
- * half that factor.
+ * A replica is slow if its entries wait `SLOW_FACTOR` times as long as another voter's entries. It counts as recovered
+ * once the ratio falls below half that factor.
  */
 const SLOW_FACTOR = 4;
 /**
@@ -108,9 +110,9 @@ export class ApplyDiagnosis {
   }
 
   /**
-   * True if the replica often applies late and another voter is much faster. The delay of a follower costs clients
-   * nothing unless it is holding back proposals, so otherwise a follower counts as slow only once its delay reaches
-   * `STALLED_MS`.
+   * True if the replica often applies late and another voter is much faster. A follower's delay affects clients only
+   * while the follower is holding back proposals. Any other follower therefore counts as slow only once its delay
+   * reaches `STALLED_MS`.
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;

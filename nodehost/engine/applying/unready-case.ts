@@ -8,6 +8,7 @@
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 
+/** Tracks the voters that could lead instead of one replica that is not ready to lead. */
 export class UnreadyReplicaTracker {
   /** The voters that are willing to lead, with the time of their last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();

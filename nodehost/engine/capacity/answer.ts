@@ -60,6 +60,7 @@ export const SHORTAGES = {
   stateStuck:       row(["disk",   "nothing",   "nothing",   "atOnce", true]),
 } as const;
 
+/** A kind of shortage of disk, log or memory: the name of a row of `SHORTAGES`. */
 export type Shortage = keyof typeof SHORTAGES;
 
 /** Which writes are accepted. `shortage` names the row of `SHORTAGES` that restricts them. */

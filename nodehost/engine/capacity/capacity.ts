@@ -35,8 +35,9 @@ import { WriteBudget } from "./write-budget.js";
  */
 const HANDOVER_PAUSE = 5;
 /**
- * A message that begins a leader's term is accepted even on a full disk if its entries are at most this large, because
- * nothing can be committed or read without the first entry of the term.
+ * A follower with a full disk drops incoming entries. It still accepts the message that begins a leader's term, if the
+ * entries in it are at most this large. The reason is that nothing can be committed or read without the first entry of
+ * the term.
  */
 const FIRST_ENTRY_BYTES_MAX = 4096;
 
@@ -262,6 +263,7 @@ function machineOf({ rsm }: HostedReplica): DeletionAwareStateMachine {
   return rsm.machine ?? NO_MACHINE;
 }
 
+/** Returns "objects" if the replica runs replicated objects, and "others" for any other state machine. */
 export function writerKindOf(replica: HostedReplica): WriterKind {
   return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps snapshot transfers to the new replicas that the masters create from filling the disk. The masters plan with
- * estimates, and hosts may share a disk, so the receiver checks again with every chunk.
+ * Ensures that the disk does not fill up when a new replica, created by the masters, receives its snapshot. The masters
+ * plan with estimates, and hosts may share a disk, so the receiver checks again with every chunk.
  *
  * Invariant: a replica whose snapshot does not fit is abandoned only if it has acknowledged nothing. It then cannot
  * have been promoted, so no quorum needs it.
@@ -16,6 +16,7 @@ import type { HostedReplica } from "./ports.js";
  */
 const MARGIN_BYTES = 4 * 1024 * 1024;
 
+/** Aborts an incoming snapshot for a new replica as soon as the rest of it will not fit on the disk. */
 export class SnapshotSpaceGuard {
   readonly #giveUp: (replica: HostedReplica, error: OpError) => void;
   /**

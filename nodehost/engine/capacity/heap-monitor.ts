@@ -28,6 +28,7 @@ import { type Hello, WIRE_VERSION_05 } from "../../transport/port.js";
 import type { CapacityParts, HostedReplica } from "./ports.js";
 import { ProcessMemory } from "./process-memory.js";
 
+/** The heap figures in a host's report. */
 export type HeapUse = Pick<HostLoad, "heapLiveBytes" | "heapLimitBytes" | "heapDataBytes" | "heapFull">;
 
 const POLL_MS = 100;
@@ -52,8 +53,8 @@ const GROWTH_SHARE = 1 / 32;
 /** The warning is logged again only after the heap use has fallen this far below the warning threshold. */
 const WARNING_GAP = 0.05;
 /**
- * Heap bytes of a custom state machine per byte of its snapshot: the assumption without a measurement, and the upper
- * bound.
+ * How many bytes of heap a custom state machine uses per byte of its snapshot. `assumed` applies until there is a
+ * measurement, and measured values are capped at `max`.
  */
 const DENSITY = { assumed: 2, max: 16 };
 /**
@@ -63,10 +64,10 @@ const DENSITY = { assumed: 2, max: 16 };
 const DECODED = { upTo: 0.6, least: 1 / 32 };
 
 /**
- * Limits for writes in flight. They may use the fraction `share` of the free heap below the full threshold, and at
- * least the fraction `least` of the whole heap. The remainder is for the entries of leaders on other hosts, and for
- * values that need more heap than their encoded size. Once the estimated heap use reaches the fraction `heldFrom`, all
- * writes wait for the next garbage collection.
+ * Limits for writes in flight. The free heap is what remains until the heap counts as full. The writes may use the
+ * fraction `share` of the free heap, but at least the fraction `least` of the whole heap. The remainder is for the
+ * entries of leaders on other hosts, and for values that need more heap than their encoded size. Once the estimated
+ * heap use reaches the fraction `heldFrom`, all writes wait for the next garbage collection.
  */
 const UNDER_WAY = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
@@ -113,6 +114,7 @@ export interface FullHost {
 
 type HeapMonitorParts = Pick<CapacityParts, "env" | "transport" | "replicas" | "giveUp">;
 
+/** Measures the heap and memory of this process, and tracks whether this host or a peer has run out of either. */
 export class HeapMonitor {
   /** V8's heap limit; 0 if the heap is not known, as in a simulation. */
   readonly limitBytes: number;
@@ -264,14 +266,14 @@ export class HeapMonitor {
   }
 
   /**
-   * Abandons the newest new replica whose data does not fit into the heap, and returns true if there was one. The heap
-   * is then emptier than its measurement says.
+   * Among the new replicas whose data does not fit into the heap, abandons the one that started last. Returns true if
+   * there was one. Its data is then freed, so the heap is emptier than the last measurement says.
    */
   #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
     return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
-      // A replica that is still starting may be restoring a backup, and is abandoned only if the heap is exhausted: a
-      // restore may fill the heap as far as it was filled when the backup was made.
+      // A replica that is still starting may be restoring a backup, so it is abandoned only if the heap is exhausted,
+      // and not merely full. A restore must be able to fill the heap as far as it was filled when the backup was made.
       if (!isExhausted && (!isFull || replica === undefined)) return false;
       return this.#liveBytes - liveBytesBefore >= GROWTH_SHARE * this.limitBytes;
     });
@@ -297,8 +299,8 @@ export class HeapMonitor {
   }
 
   /**
-   * Stops treating replicas as new once they have applied their own addition. Such a replica has the data and may be
-   * promoted at any time, so it must not be abandoned.
+   * Stops treating replicas as new once they have applied the membership change that adds them. Such a replica has the
+   * data and may be promoted at any time, so it must not be abandoned.
    */
   #forgetMembers(): void {
     for (const shardId of this.#newReplicas.keys()) {
@@ -342,9 +344,10 @@ export class HeapMonitor {
   }
 
   /**
-   * Sets the write budget from the estimate, and requests a collection if the estimate contradicts the last measurement. V8
-   * collects only when half of the remaining heap is used, so it would never collect in a process that is idle because it
-   * refuses writes.
+   * Sets the write budget from the estimated heap use. Requests a garbage collection if the estimate and the last
+   * measurement disagree on whether the heap is full. V8 by itself collects only when half of the remaining heap is
+   * used. A process that refuses writes is idle, so V8 would never collect there, and the heap would count as full
+   * forever.
    */
   #review(nowMs: TimeMs, hasWritten: boolean): void {
     this.#tidyCaches();
@@ -524,7 +527,7 @@ export class HeapMonitor {
     }
     for (const target of targets) {
       const peer = transport.peerAt?.(target);
-      // Followers may have no connection with each other yet.
+      // Followers may have no connection with each other yet. `beat` opens one, for the next notification.
       if (peer === undefined) transport.beat(target);
       else if (peer.wireVersionMax >= WIRE_VERSION_05) transport.pulse(target, pulse);
     }

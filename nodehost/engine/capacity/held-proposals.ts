@@ -12,14 +12,15 @@ import { inFlightLimitError } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { QueuedProposal, RequestState } from "../requests/requests.js";
 
+/** The commands of one request, before they get their sequence numbers. */
 export type Proposal = Omit<QueuedProposal, "firstSequence">;
 
 /**
  * Why a proposal must wait:
  * - `memory`: the writes in flight have used up the write budget.
  * - `backlog`: the log is busy with earlier commands. Only this case counts as overload.
- * - `stall`: the log makes no progress, or the replica is slower than its peers. The masters must then replace the
- *   replica, which they would not do on an overloaded host.
+ * - `stall`: the log makes no progress, or the replica is slower than its peers. This case must not count as overload:
+ *   the masters have to replace the replica, and would not do so on an overloaded host.
  */
 export type ProposalDelayReason = "memory" | "backlog" | "stall";
 
@@ -27,8 +28,9 @@ export type ProposalDelayReason = "memory" | "backlog" | "stall";
 type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
- * Maximum size of the proposals that wait because the log is busy. The log is kept short in that case
- * (common/log-window.ts), so they may also use the memory that a long log would have been allowed.
+ * Maximum size of the proposals that wait because the log is busy. It is larger than the usual limit of the queue. The
+ * log is kept short in that case (common/log-window.ts), so the waiting proposals may use the memory that the log
+ * saves.
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 

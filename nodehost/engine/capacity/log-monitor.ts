@@ -1,6 +1,6 @@
 /**
- * Limits the disk space of the log: when it has too many segments, the replicas with entries in the oldest segment must
- * take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, the
+ * Limits the disk space of the log: when it has too many segment files, the replicas with entries in the oldest segment
+ * must take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, the
  * replicas above their fair share accept no proposals.
  */
 import type { Logger } from "../../../shared/env/env.js";
@@ -43,7 +43,8 @@ export interface LogMonitorPorts {
  * another has finished, because a host with a thousand busy shards fills a segment in a second, and each shard has
  * entries in it.
  *
- * All proposals of the host are refused only if the log is long although little of it is still needed.
+ * Only one situation makes the host refuse the proposals of all its replicas: the log is long, although little of it is
+ * still needed.
  */
 export class LogMonitor {
   readonly #ports: LogMonitorPorts;

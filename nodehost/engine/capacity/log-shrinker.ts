@@ -10,7 +10,7 @@ import type { CanShrink, ReportsDiskUsage } from "../../logdb/types.js";
 import type { HostedReplica } from "./ports.js";
 
 const MIB = 1024 * 1024;
-/** A segment takes at most this share of the disk space that is available to the log. */
+/** A segment, one file of the log, takes at most this share of the disk space that is available to the log. */
 const SEGMENT_SHARE = 1 / 16;
 const SEGMENT_BYTES_MIN = MIB;
 /** The segment size to which the log shrinks after a call of `request`. */
@@ -33,6 +33,7 @@ export interface LogShrinkerPorts {
   running(key: ReplicaKey): HostedReplica | undefined;
 }
 
+/** Makes a host's log return disk space to the file system, when the disk fills up or on request. */
 export class LogShrinker {
   readonly #ports: LogShrinkerPorts;
   #isRequested = false;
@@ -83,7 +84,7 @@ export class LogShrinker {
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
     this.#isRunning = true;
-    // Shrink before taking the snapshots, so that their records go to a segment that is kept.
+    // Shrink before taking the snapshots, so that the log records of these snapshots go to a segment file that is kept.
     await logDb.shrink?.(segmentBytes).catch(note);
     for (const holder of [...(logDb.use?.().holders() ?? [])])
       if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);

@@ -11,6 +11,7 @@ import { HEAP_SHARES } from "../../../shared/types/heap.js";
  */
 const OUTSIDE_SHARE = 0.1;
 
+/** Measures how close the shards' data outside of the heap has brought the process to its memory limit. */
 export class ProcessMemory {
   readonly limitBytes: number;
   /** Memory use of the process at the last `measure`; 0 if the shards' Uint8Arrays account for too little of it. */

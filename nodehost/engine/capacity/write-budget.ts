@@ -2,8 +2,9 @@
  * Bounds the bytes of the writes in flight on a host: proposed, but not applied yet. They reach the heap before any
  * measurement can refuse them, so without a bound a burst of large writes would crash the process.
  *
- * A replica may have as many bytes in flight as the budget still has free, so the largest users have to wait first.
- * Small writes of a replica that has little in flight are accepted until twice the budget is used.
+ * A replica may start a write while it has fewer bytes in flight than the budget still has free. So as the budget fills
+ * up, the replicas with the most bytes in flight have to wait first. Small writes of a replica that has little in
+ * flight are accepted until twice the budget is used.
  */
 import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
@@ -25,6 +26,7 @@ export interface WriteBudgetSource {
   onWritten(bytes: number): void;
 }
 
+/** Limits the total size of a host's writes that are proposed but not applied yet. */
 export class WriteBudget {
   readonly #source: WriteBudgetSource;
   readonly #own = new Map<HostedReplica, number>();

@@ -10,17 +10,18 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 /** Proposals may take this many times the usual latency before they count as delayed. */
 const TOLERANCE = 1.5;
 /**
- * Each sample moves the usual latency by this factor. It settles at the median, so the slow writes during an election
- * hardly change it.
+ * A slower sample multiplies the estimate of the usual latency by this factor, and any other sample divides it. The
+ * estimate thus settles at the median, so the slow writes during an election hardly change it.
  */
 const STEP = 1.05;
 /** Weight of the newest sample in the recent latency. */
 const WEIGHT = 0.2;
 /** How long a latency sample stays valid, and how long after a chunk a snapshot transfer counts as in progress. */
 const RECENT_MS = 1_000;
-/** Keeps the usual latency above 0, where multiplying would never raise it. */
+/** The lowest value of the usual latency. That value rises only by multiplication, so it could never recover from 0. */
 const USUAL_MS_MIN = 0.5;
 
+/** Measures how much snapshot transfers increase the latency of this host's proposals. */
 export class ClientDelay {
   readonly #now: () => TimeMs;
   #usualMs: number | undefined;

@@ -25,6 +25,7 @@ const FLAGS = [
   "assumeNew",
 ] as const;
 
+/** The values of the two snapshot settings if the user does not specify them. */
 export const SNAPSHOT_DEFAULTS = { snapshotEntries: 10_000, compactionOverhead: 1_000 } as const;
 
 type SnapshotSetting = keyof typeof SNAPSHOT_DEFAULTS;
@@ -40,7 +41,8 @@ export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
 type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
 
 /**
- * True if the user specified the setting. Otherwise snapshots and compaction may go by the size of the log in bytes.
+ * True if the user specified the setting. If not, the size of the log in bytes may decide about snapshots and
+ * compaction, instead of the number of entries in the setting.
  */
 export function isUserSpecified(
   config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">,
@@ -151,6 +153,7 @@ export function checkPromotionLag(policy: PromotionPolicy, config: FullReplicaCo
   return new OpError("DL_ERR_INVALID_CONFIG", what);
 }
 
+/** Returns the error for an attempt to promote a member of a shard that the masters manage. */
 export function managedError(shardId: number): OpError {
   return new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} is managed by a master, which promotes its members`);
 }
@@ -166,9 +169,10 @@ function checkField(name: string, value: unknown, min: number, expected: string)
 }
 
 /**
- * Returns the default idle time after which a shard quiesces. After a write, the leader skips heartbeats for a third of
- * an election timeout (raft/replication.ts). By default the shard quiesces before that time ends, so that it never has
- * to send heartbeats: the periodic liveness messages between hosts replace them.
+ * Returns the default idle time after which a shard quiesces, that is, stops its heartbeats and timers. After a write,
+ * the leader skips heartbeats for a third of an election timeout (raft/replication.ts). By default the shard quiesces
+ * before that time ends, so that it never has to send heartbeats: the periodic liveness messages between hosts replace
+ * them.
  */
 function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
   if (leaseRead === true) return Math.ceil(electionTicks / 2);

@@ -1,6 +1,7 @@
 /**
  * A hashed timer wheel that finds the replicas with an expired deadline without looking at all other replicas.
- * Invariant: between two passes of the engine no armed item has a deadline before its slot, so `take` misses none.
+ * Invariant: between two passes of the engine no scheduled ("armed") item has a deadline earlier than the time of its
+ * slot, so `take` misses no item that is due.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 
@@ -9,6 +10,7 @@ const SLOTS = 256;
 /** Value of `armedSlot` for an item that is in no slot. */
 export const UNARMED = -1;
 
+/** An item with a deadline, which a `DeadlineWheel` can schedule. */
 export interface Timed {
   /** Infinity = no deadline until the item is armed again. */
   readonly deadlineMs: TimeMs;

@@ -27,7 +27,10 @@ const POLL_MS = 1_000;
  * Maximum number of shards named in the log per check. The loss of one host can cost thousands of shards their quorum.
  */
 const LINES_MAX = 10;
-/** The duration of a silence is rounded down to one of these multiples of its largest unit. */
+/**
+ * The duration of a silence is expressed in the largest unit that fits, and rounded down to one of these numbers. For
+ * example, 7 minutes become "5 min".
+ */
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 1_000, 3_000];
 const UNITS = [
   [86_400_000, "days"],
@@ -61,6 +64,7 @@ export interface ElectionStatus {
   status(): RaftStatus;
 }
 
+/** Explains why a replica has no leader, and counts and logs the shards that stay without one. */
 export class LeaderlessShards {
   readonly #ports: LeaderlessPorts;
   /** Time at which each shard was last logged. */
@@ -88,7 +92,8 @@ export class LeaderlessShards {
   }
 
   /**
-   * Counts and logs shards that stay without a leader. A quiesced replica has a leader, so an idle host skips the scan.
+   * Counts and logs shards that stay without a leader. The scan is skipped if all replicas are quiesced (idle, without
+   * heartbeats), because a quiesced replica has a leader.
    */
   tick(nowMs: TimeMs, replicas: Iterable<ElectionStatus>, allQuiesced = false): void {
     if (nowMs - this.#polledMs < POLL_MS) return;

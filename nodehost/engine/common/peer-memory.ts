@@ -14,6 +14,10 @@ export interface ReplicaDataDirRecord {
   readonly saved: boolean;
 }
 
+/**
+ * A host's durable records of which data directory each replica on another host uses, and of which local replicas still
+ * await their identity check.
+ */
 export interface PeerRecordStore {
   /** Returns the data directory recorded for the replica; undefined if this host never got a message from it. */
   originOf(shardId: ShardId, replicaId: ReplicaId): ReplicaDataDirRecord | undefined;

@@ -21,6 +21,7 @@ import type { RequestSequenceStore } from "./request-sequences.js";
 import type { SendSlots } from "./send-slots.js";
 import type { WalQueue } from "./wal-queue.js";
 
+/** The dependencies and settings of an `Engine`. */
 export interface EngineOptions {
   readonly env: Env;
   readonly hostId: HostId;

@@ -8,8 +8,8 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ClientDelay } from "./client-delay.js";
 
 /**
- * When a snapshot transfer delays clients, it pauses after each full-size chunk for this multiple of their extra
- * latency.
+ * When a snapshot transfer delays clients, it pauses after each full-size chunk. The pause is this many times the
+ * clients' extra latency: 5 ms of extra latency cause a pause of 20 ms.
  */
 const DELAY_REST = 4;
 /**

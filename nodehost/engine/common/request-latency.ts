@@ -10,6 +10,7 @@ import type { Env, Histogram, Metrics } from "../../../shared/env/env.js";
 import { type EntryBlock, originSequence } from "../../../shared/raft/block.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
+/** The latency histograms of a host. */
 export interface LatencyMeters {
   readonly propose: Histogram;
   readonly commit: Histogram;
@@ -39,6 +40,7 @@ export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMet
   };
 }
 
+/** Samples the latency of one replica's requests, by timing one proposal and one batch of reads at a time. */
 export class LatencyProbe {
   readonly #meters: LatencyMeters;
   readonly #now: Env["now"];

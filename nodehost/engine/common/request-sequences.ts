@@ -5,6 +5,7 @@
  */
 import type { ReplicaKey } from "../../logdb/port.js";
 
+/** Keeps the next request sequence number of each stopped replica, so that a restart reuses no number. */
 export class RequestSequenceStore {
   readonly #next = new Map<string, number>();
 

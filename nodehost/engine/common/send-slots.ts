@@ -18,6 +18,7 @@ const WAIT_MS_MAX = 10_000;
  */
 const BUSY_PAUSE_MS = 100;
 
+/** A semaphore that limits how many snapshots a host sends at a time. */
 export class SendSlots {
   readonly #timers: Pick<Timers, "after">;
   /** In order of arrival. Aborting a controller ends its wait. */

@@ -14,6 +14,7 @@ import type { LogSpaceState, ReportsLogSpace } from "../../logdb/types.js";
 import { FlushCost } from "./flush-cost.js";
 import { LogAdmissionWindow } from "./log-window.js";
 
+/** How `WalQueue.add` treats an update that cannot be written. */
 export interface AppendOptions {
   /** Called instead of `durable` if the append failed permanently, or if `refuseWhenFull` applies. */
   readonly failed?: (error: unknown) => void;
@@ -91,8 +92,8 @@ class Waiting implements ReplicaKey {
 class Batch {
   readonly list: Waiting[] = [];
   /**
-   * The position to pass to `LogAdmissionWindow.leave` once this batch is durable. 0 if the batch contains only some of
-   * the waiting updates.
+   * Tells the log's admission control (`LogAdmissionWindow.leave`) how far the queued entries are written, once this
+   * batch is durable. 0 if the batch contains only some of the waiting updates.
    */
   position = 0;
   /** The size of the entries. Set by `cut`. */
@@ -170,8 +171,9 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
   if (next.remove === true) return next;
   if (earlier.remove === true) return undefined;
   const { snapshot } = next;
-  // A log record resets the log before it appends its entries. In a merged record the reset would go to the later
-  // snapshot, and cut off the entries of `earlier` that this snapshot covers.
+  // A snapshot with `reset` makes the log begin again after that snapshot, before the record's entries are appended. A
+  // merged record has only one snapshot, the later one, so the reset would apply to that. It would then cut off those
+  // entries of `earlier` that the later snapshot covers.
   if (snapshot?.reset === false && earlier.snapshot?.reset === true) return undefined;
   const from = next.blocks?.[0]?.first ?? Number.POSITIVE_INFINITY;
   // `next` overwrites entries that the earlier snapshot covers. Raft never does this, because a snapshot contains only
@@ -198,6 +200,7 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
   return merged;
 }
 
+/** Queues the log updates of all replicas of a host, and writes them together, one append at a time. */
 export class WalQueue {
   /** Admission control for the host's log (log-window.ts). It times entries from `start` until they are durable. */
   readonly flushCost = new FlushCost();

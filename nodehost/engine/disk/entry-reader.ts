@@ -20,6 +20,7 @@ export interface LogReadListener {
   readFailed(error: unknown): void;
 }
 
+/** Reads log entries from disk for the Raft core, which cannot wait: it is told "pending", and asks again later. */
 export class AsyncLogReader implements LogReader {
   readonly #logDb: LogDb;
   readonly #key: ReplicaKey;

@@ -11,8 +11,8 @@ export interface CompactionRequest extends ReplicaKey {
 }
 
 /**
- * Returns unused log space to the file system for a replica that has no entries to compact: earlier compactions may
- * still have left some. Resolves to the last index that those compactions removed. Rejects with DL_ERR_REJECTED if
+ * Returns unused log space to the file system for a replica that has no entries to compact. Earlier compactions may
+ * have left such space. Resolves to the last index that those compactions removed. Rejects with DL_ERR_REJECTED if
  * there was no unused space either.
  */
 export async function releaseUnusedLogSpace({ logDb }: ReplicaPorts, request: CompactionRequest): Promise<Index> {

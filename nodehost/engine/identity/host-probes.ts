@@ -26,6 +26,7 @@ interface OpenProbe extends HostProbe {
   retryAtMs: TimeMs;
 }
 
+/** Sends queries to the hosts of future members, to find out whether these hosts are running. */
 export class HostProbes {
   readonly #ports: Pick<ReplicaPorts, "env" | "transport">;
   /** The probes that are waiting for an answer, by the nonce of their query. */

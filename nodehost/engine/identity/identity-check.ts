@@ -38,11 +38,12 @@ export interface IdentityCheckedReplica {
  * The kind of a replica's start, which determines the answers that it waits for before it takes part in Raft:
  * - unproven: an initial member starts on a directory that has no data of it. It may have run before and voted, on a
  *   disk that is lost (P49). It waits, also across restarts, until n − q + 1 of the other initial members (n voters,
- *   quorum q) have answered that they never knew it. Any quorum that the replica was part of includes one of these
- *   members, and that member is then active: it has voted or acknowledged something. If any answering member is active,
- *   all other members must answer too, because the member that counted the replica's vote or acknowledgement is among
- *   them and remembers it. The only member of a shard needs no answers. A fenced CREATE request of the master, or
- *   `assumeNew`, replaces the answers.
+ *   quorum q) have answered that they never knew it. With three voters, that is both others. Any quorum that the
+ *   replica was part of includes one of these members, and that member is then active: it has voted or acknowledged
+ *   something. If any answering member is active, all other members must answer too, because the member that counted
+ *   the replica's vote or acknowledgement is among them and remembers it. The only member of a shard needs no answers.
+ *   No answers are needed either with `assumeNew`, or if the masters create the replica with a request that is fenced
+ *   to this data directory.
  * - again: the replica restarts from its data on this host. It waits until every member has answered or could not be
  *   reached, for an election timeout at most. If a peer knows that this directory is an old copy, it refuses the
  *   connection in that time, and then the whole directory is refused (Engine.refuseDirectory).
@@ -74,6 +75,10 @@ export interface IdentityCheckOptions {
   readonly flush: () => void;
 }
 
+/**
+ * Asks the other members whether they know a starting replica on another data directory. `IdentityCheckKind` says which
+ * answers the replica waits for before it takes part in Raft.
+ */
 export class IdentityCheck {
   readonly #options: IdentityCheckOptions;
   readonly #open = new Map<ShardId, Introduction>();

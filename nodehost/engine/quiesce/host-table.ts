@@ -29,8 +29,8 @@ export interface WatchedReplica extends ReplicaKey {
 /** One period in which a replica is quiesced. */
 export interface QuiescedPeriod {
   /**
-   * The hosts in whose `led` or `followed` set the replica is listed. `links` are the targets of the members that were
-   * silent when the shard quiesced.
+   * Where the replica is registered, so that it can be removed there when it wakes. `hosts` are the hosts that list it
+   * in their `led` or `followed` set. `links` are the targets of the members that were silent when the shard quiesced.
    */
   hosts: readonly KnownHost[];
   links: readonly MemberTarget[];
@@ -82,10 +82,16 @@ export class KnownHost {
   silent = false;
   /** Sequence number of the last digest of quiesced shards that was sent to that host. */
   notified = 0;
-  /** Quiesced shards led here with a member on that host, and quiesced shards led there with a member here. */
+  /**
+   * The quiesced shards that the two hosts share. Those in `led` have their leader on this host, and those in
+   * `followed` have it on that host.
+   */
   readonly led = new QuiescedShardSet<WatchedReplica>();
   readonly followed = new QuiescedShardSet<WatchedReplica>();
-  /** For each group of shards, when that host's digest of its quiesced shards last matched `followed`. */
+  /**
+   * That host periodically sends a digest of the quiesced shards that it leads, with hashes for each group of shards.
+   * For each group, this is the last time at which the hashes matched this host's own list, `followed`.
+   */
   readonly rightMs = new Float64Array(PULSE_GROUPS).fill(Number.NEGATIVE_INFINITY);
 
   /**

@@ -4,8 +4,8 @@
  * hosts share (quiesced-shards.ts).
  *
  * Invariants:
- * - A leader quiesces only if the host of every member is alive and sends pulses (see `HostWatch`), or is silent
- *   together with its member.
+ * - A leader quiesces only if one of two things holds for every member. Either its host is alive and sends pulses
+ *   (periodic liveness messages, see `HostWatch`), or both the member and its host are silent.
  * - A quiesced follower is in the rows kept for its leader's host, or is being woken.
  * - Rows change only in `track`, which runs after every turn (turn.ts) and every heartbeat.
  */
@@ -29,8 +29,9 @@ import { digestGroupOf } from "./quiesced-shards.js";
 const PULSES_PER_TIMEOUT = 5;
 const NO_SUMS = new Uint32Array(2 * PULSE_GROUPS);
 /**
- * The reply to a pulse from a host to which this host sends no pulses itself. It says that this host is alive, and
- * knows of no quiesced shard that the two hosts share.
+ * Hosts monitor each other with pulses, which are periodic liveness messages. If this host gets a pulse from a host to
+ * which it sends none, it answers with this message. The message says that this host is alive, and knows of no quiesced
+ * shard that the two hosts share.
  */
 const UNWATCHED: HostPulse = { kind: "stale", rows: [] };
 
@@ -98,7 +99,7 @@ export class HostWatch {
     return this.#stalledMs;
   }
 
-  /** True if received pulses or queued wake-ups are waiting for the engine's next turn. */
+  /** True if received liveness messages (pulses) or queued wake-ups are waiting for the engine's next turn. */
   get pending(): boolean {
     return this.#received.length > 0 || this.#strangers.size > 0 || this.#wakes.length > 0;
   }
@@ -136,9 +137,10 @@ export class HostWatch {
   }
 
   /**
-   * Tells a quiesced replica when it was last in contact with its peers, based on the last contact with their hosts.
-   * Must precede any input that may wake the replica. For a follower, the contact with its leader is the last time at
-   * which the leader's host confirmed, with a matching digest, that the shard is still quiesced.
+   * A quiesced replica exchanges no heartbeats, so its own record of the last contact with its peers is outdated. This
+   * method updates that record from the last contact with their hosts. Must precede any input that may wake the
+   * replica. For a follower, the contact with its leader is the last time at which the leader's host confirmed, with a
+   * matching digest, that the shard is still quiesced.
    */
   inform(replica: WatchedReplica): void {
     const { raft, watched, shardId } = replica;
@@ -333,8 +335,8 @@ export class HostWatch {
   }
 
   /**
-   * Evaluates the pulses that have arrived. Called after each turn of the engine, when the records of quiesced shards
-   * are up to date. Returns true if the transport must be flushed.
+   * Evaluates the liveness messages (pulses) that have arrived from other hosts. Called after each turn of the engine,
+   * when the records of quiesced shards are up to date. Returns true if the transport must be flushed.
    */
   settlePulses(nowMs: TimeMs): boolean {
     // Return early, because most calls have no pulses and clearing a Set allocates a new table.

@@ -41,6 +41,7 @@ interface Held<T> {
   readonly since: number;
 }
 
+/** The quiesced (idle) shards that two hosts share, with a digest by which the hosts compare their sets. */
 export class QuiescedShardSet<T> {
   /** The digest of this set: two sums of hashes for each group of shards. */
   readonly sums = new Uint32Array(2 * PULSE_GROUPS);
@@ -99,8 +100,9 @@ export class QuiescedShardSet<T> {
   }
 
   /**
-   * Returns the owners of the records that are missing from the other host's list `rows`. Considers only the groups in
-   * the bit mask `groups`, and only records that the digest numbered `sequence` already covered.
+   * Returns the replicas (owners) whose shards are in this set, but are missing from the other host's list `rows`. That
+   * list is the reply to the digest numbered `sequence`, and has only the groups in the bit mask `groups`. So shards in
+   * other groups are ignored, and so are shards that quiesced after that digest.
    */
   missingFrom(rows: readonly QuiescentShardRow[], groups: number, sequence: number): T[] {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));

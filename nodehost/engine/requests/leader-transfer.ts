@@ -10,6 +10,7 @@ import type { RequestCode, RequestState } from "./requests.js";
 /** A voter that is at most this many entries behind the commit index can catch up during a transfer. */
 const CAUGHT_UP_ENTRIES = 1_000;
 
+/** Holds a replica's pending request for a leadership transfer. There is at most one at a time. */
 export class PendingTransfers {
   #open: { readonly request: RequestState; readonly target: ReplicaId; begun: boolean } | undefined;
 
@@ -76,7 +77,10 @@ export function notLeaderError({ leaderId }: RaftCore): OpError {
   return new OpError("DL_ERR_NOT_LEADER", leaderId === 0 ? "no leader is known" : `replica ${leaderId} leads`);
 }
 
-/** Returns the error for an aborted transfer. Its outcome is certain only if the target was never sent TimeoutNow. */
+/**
+ * Returns the error for an aborted transfer. Its outcome is certain only if the target was never asked to start an
+ * election (TimeoutNow). Otherwise the target may still win.
+ */
 function abortError({ target, reason, asked }: TransferResult): OpError {
   if (reason === "targetRemoved") return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is no longer a voter`);
   if (reason === "leadsAgain") return new OpError("DL_ERR_REJECTED", "this replica was elected again");
@@ -85,6 +89,7 @@ function abortError({ target, reason, asked }: TransferResult): OpError {
   return new OpError("DL_ERR_TIMEOUT", `replica ${target} ${what} within an election timeout`, { outcome });
 }
 
+/** Restricts and orders the voters among which `bestTransferTarget` chooses. */
 export interface TransferTargetOptions {
   /** Members that were already tried. */
   readonly tried?: ReadonlySet<ReplicaId>;

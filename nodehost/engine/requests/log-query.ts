@@ -12,6 +12,7 @@ import type { LogDb } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";
 import { decompressedEntriesOf } from "../../rsm/index.js";
 
+/** The log entries that a query asks for. */
 export interface LogRange {
   /** First index to read. */
   readonly firstIndex: Index;

@@ -13,12 +13,12 @@ import type { Result } from "../../rsm/state-machine.js";
 import { type RequestCode, type RequestResult, type RequestState, timeoutError } from "./requests.js";
 
 /**
- * Offers `count` commands of a request, from `sequence` on, that were not appended. Returns true if the callee keeps
- * them to submit them again, and false if they must fail.
+ * A callback for commands that were not appended to the log: `count` commands of `request`, from the number `sequence`
+ * on. It returns true if it keeps them to submit them again, and false if they must fail.
  */
 type Keep = (request: RequestState, sequence: number, count: number) => boolean;
 
-/** Open proposals by sequence. A batch has one slot per command. */
+/** The pending proposals of one replica, indexed by the sequence number that each command gets. */
 export class PendingProposals {
   #slots: (RequestState | undefined)[] = [];
   /** Position in the array of the first slot that may be open. */
@@ -27,11 +27,14 @@ export class PendingProposals {
   #firstSequence: number;
   #nextSequence: number;
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;
-  /** Sequence after the last command whose request waits for its commit. */
+  /**
+   * Only commands with a lower sequence number than this can belong to a request that asked for a commit notification.
+   */
   #notifyBefore = 0;
   /**
-   * Sequence number of the last applied command whose request has `awaitsTransfer` set. An earlier command must not be
-   * submitted again after a leadership transfer, because it would be applied out of order.
+   * Sequence number of the last applied command among the requests that wait through a leadership transfer
+   * (`awaitsTransfer`). An earlier command must not be submitted again after a leadership transfer, because it would be
+   * applied out of order.
    */
   lastOrdered = 0;
 
@@ -60,7 +63,7 @@ export class PendingProposals {
     return this.#earliestMs;
   }
 
-  /** True if a pending command would be submitted again should the Raft core still drop it. */
+  /** True if some pending command is kept for a retry: if the Raft core drops it, it will be submitted again. */
   get hasResubmittable(): boolean {
     return this.#slots.some((request) => request?.resubmittable !== undefined);
   }

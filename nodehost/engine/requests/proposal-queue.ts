@@ -40,6 +40,7 @@ function asItIs(body: BlockBody): BlockBody {
   return body;
 }
 
+/** Collects the proposals of one replica, and packs them into blocks of entries for the Raft core. */
 export class ProposalQueue {
   /** Shared by all replicas of the host. Empty before and after `pack`. */
   readonly #builder: BlockBuilder;

@@ -11,6 +11,7 @@ interface Handed {
   end: number;
 }
 
+/** Consecutive proposals of earlier terms, by sequence number. Those that have no result yet will never be applied. */
 export interface LostProposalRange {
   readonly firstSequence: number;
   readonly count: number;

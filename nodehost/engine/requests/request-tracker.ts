@@ -89,6 +89,7 @@ export function sizeInLog(count: number, bytes: number): number {
   return count * COMMAND_BYTES + bytes;
 }
 
+/** Tracks one replica's pending proposals, reads and other requests, from their arrival to their result. */
 export class RequestTracker implements RequestCounts {
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
@@ -112,7 +113,10 @@ export class RequestTracker implements RequestCounts {
   #waiting: WaitingProposals | undefined;
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
-  /** The term in which a transferring leader last refused a forwarded proposal, and the time by which that transfer must end. */
+  /**
+   * Set on a follower when its leader refuses a forwarded proposal because it is transferring its leadership. It holds
+   * the term of the last such refusal, and the time by which that transfer must end.
+   */
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
   #nextCheckMs: TimeMs = 0;
 
@@ -303,9 +307,9 @@ export class RequestTracker implements RequestCounts {
     if (this.#waiting === undefined || this.#waiting.count === 0 || !this.#mayResubmit(nowMs)) return;
     for (const { proposal, sequence, count } of this.#waiting.takeAll()) {
       const { request } = proposal;
-      // If a leadership transfer was aborted between two forwarded proposals, the leader refused only the first, and
-      // the second may be applied already. The first must then fail, because order matters more than this call: a
-      // barrier guarantees that no earlier proposal is applied after it.
+      // Suppose that two proposals were forwarded to the leader, and its leadership transfer was aborted between them.
+      // The leader then refused only the first, and the second may be applied already. Submitting the first again would
+      // reverse their order, so it must fail: a barrier guarantees that no earlier proposal is applied after it.
       const isOvertaken = sequence < this.proposals.lastOrdered;
       // The remaining commands of a batch may be submitted only if its first commands are known to be applied. That is
       // unknown after a snapshot has replaced them (see `skipped`).
@@ -331,7 +335,8 @@ export class RequestTracker implements RequestCounts {
     if (raft.leaderId === 0) return true;
     // A follower is not told when its leader abandons a transfer, but no transfer outlasts an election timeout.
     if (this.#remoteTransfer?.term === raft.term && nowMs < this.#remoteTransfer.endMs) return false;
-    // The proposals in flight may still be dropped and submitted again, and some of them are older than the waiting ones.
+    // To keep the order, wait for the proposals in flight. They may still be dropped and submitted again, and some of
+    // them are older than the waiting ones.
     return !this.proposals.hasResubmittable;
   }
 
@@ -361,7 +366,8 @@ export class RequestTracker implements RequestCounts {
     const sequence = this.reads.takeBatch(nowMs);
     if (sequence === 0) return;
     this.#probe.readAsked(sequence, nowMs);
-    // Not `nowMs`, the start of the turn: a callback may have asked during the turn, after the lease had ended.
+    // Read the clock again, because `nowMs` is the start of the engine's current pass. A callback may have requested
+    // this read later in the pass, when the leader's read lease had already ended.
     this.#owner.raft.readIndex(this.key(sequence), this.#ports.env.now());
   }
 

@@ -30,6 +30,7 @@ export interface RequestResult {
   readonly error?: OpError;
 }
 
+/** The kinds of request that a host's replicas carry out. */
 export type RequestKind =
   | "propose"
   | "proposeBatch"
@@ -86,7 +87,10 @@ export class RequestState {
   resubmittable: QueuedProposal | undefined;
   /** @internal True if the caller has made sure that the command adds no data. See `ProposalOptions`. */
   onlyDeletes = false;
-  /** @internal If set, the promises of a refused request resolve only after this promise does (api/refusal-pace.ts). */
+  /**
+   * @internal If set, `completed` and `committed` of a refused request resolve only after this promise does. That keeps
+   * a caller's retry loop from blocking the event loop (api/refusal-pace.ts).
+   */
   toldAfter: Promise<void> | undefined;
   #outcome: RequestResult | undefined;
   /** The `onSettled` listeners. An array only if there are several, which is rare. */
@@ -218,6 +222,7 @@ export function errorOf(result: RequestResult): OpError {
   return new OpError(result.code === "timeout" ? "DL_ERR_TIMEOUT" : "DL_ERR_REJECTED", result.code);
 }
 
+/** Returns the error for a request that timed out. Its outcome is `rejected` for a read, and otherwise `unknown`. */
 export function timeoutError(kind: RequestKind, shardId: number): OpError {
   const outcome: Outcome = kind === "readIndex" || kind === "logQuery" ? "rejected" : "unknown";
   return new OpError("DL_ERR_TIMEOUT", `${kind} on shard ${shardId}`, { outcome });

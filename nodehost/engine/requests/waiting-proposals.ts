@@ -11,6 +11,7 @@ import type { OpError } from "../../../shared/errors.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
 
+/** A proposal, or the rest of a batch, that waits for the end of a leadership transfer. */
 export interface WaitingProposal {
   readonly proposal: QueuedProposal;
   /** The sequence that the first waiting command had. */
