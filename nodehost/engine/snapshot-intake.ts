@@ -1,7 +1,7 @@
 /**
- * Receives a snapshot: stores it as a complete file, then passes it to the core of its replica, which decides whether
- * to install it. Invariant: if the sending leader is deposed in the meantime, its next chunk is refused and the partial
- * file is removed (P67).
+ * Receives a snapshot: stores it as a complete file, then passes it to the Raft core of its replica, which decides
+ * whether to install it. Invariant: if the sending leader is deposed in the meantime, its next chunk is refused and the
+ * partial file is removed (P67 in docs/internals/pitfalls.md).
  */
 import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
@@ -12,6 +12,7 @@ import type { ReplicaPorts } from "./common/ports.js";
 import type { RateLimit } from "./common/rate-limit.js";
 import type { Replica } from "./replica.js";
 
+/** A snapshot that another host is sending: the sender, the snapshot's header, and its bytes. */
 export interface IncomingSnapshot {
   readonly from: Hello;
   readonly header: SnapshotHeader;

@@ -1,7 +1,7 @@
 /**
  * Detects stalls of this process: its event loop was blocked, or the whole machine. The silence of other hosts during a
  * stall means nothing, because this host could not receive their messages. An election that became due in a stall
- * therefore waits once more (P52), so that the host does not disturb all of its shards.
+ * therefore waits once more (P52 in docs/internals/pitfalls.md), so that the host does not disturb all of its shards.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
@@ -15,9 +15,10 @@ const STALL_TICKS = 2;
 const ROUND_TICKS = 2;
 
 /**
- * The longest time for which a host may neither send nor answer heartbeats. A busy peer checks its timeouts before it
- * reads the messages of its latest event loop iteration, so that iteration adds to the silence. One more tick is left
- * for the network, and for iterations of varying length.
+ * The longest time for which a host may neither send nor answer heartbeats. It is the election timeout minus two
+ * margins. The first is `ROUND_TICKS`: a busy peer checks its timeouts before it reads the messages of its latest event
+ * loop iteration, so the peer counts that iteration as silence too. The second is one tick for the network, and for
+ * iterations of varying length.
  */
 export function silenceMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;
@@ -38,7 +39,10 @@ export class StallWatch {
     this.#aliveMs = nowMs;
   }
 
-  /** Total time during which this host could not read its messages. Silence in that time does not count. */
+  /**
+   * Total time during which this host could not read its messages. The silence of other hosts in that time does not
+   * count towards election timeouts.
+   */
   get lostMs(): number {
     return this.#lostMs;
   }

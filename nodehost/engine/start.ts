@@ -1,8 +1,8 @@
 /**
  * Starts a replica from its data on disk, in one of three forms: the first start of an initial member (with all initial
  * members), the first start of a member that joins later, or a restart (neither). The bootstrap record says which form
- * the first start used; it is durable before the replica runs, and later starts must match it. If a start fails, the
- * state machine is closed again.
+ * the first start used; it is durable before the replica runs, and later starts must match the record. If a start
+ * fails, the state machine is closed again.
  */
 
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
@@ -31,6 +31,7 @@ import { FENCE_CODES } from "./identity/removal-grace.js";
 import { raftConfig } from "./raft-config.js";
 import { Replica, type TurnPorts } from "./replica.js";
 
+/** Describes a replica to start: its configuration, its state machine, and whether it is an initial member or joins. */
 export interface StartSpec {
   readonly config: FullReplicaConfig;
   /** Name of the registered app; "" for a state machine that was passed in code. */
@@ -84,8 +85,8 @@ export async function startReplica(
 }
 
 /**
- * Describes an error that will always prevent this replica from starting, so that it is reported and replaced. Empty
- * for other errors.
+ * Returns the text for an error that will always prevent this replica from starting, so that the replica is reported
+ * and replaced. Returns "" for other errors.
  */
 export function damageText(error: unknown): string {
   if (isOpError(error) && error.code === "DL_ERR_HEAP_FULL") return errorText(error);

@@ -13,6 +13,7 @@ import type { StallWatch } from "./stall.js";
 import { runTurn, type TurnContext } from "./turn.js";
 import { TurnPacer } from "./turn-pace.js";
 
+/** The dependencies of a `TurnLoop`. */
 export interface TurnLoopParts {
   readonly env: Env;
   readonly tickMs: number;
@@ -21,10 +22,13 @@ export interface TurnLoopParts {
   readonly stall: StallWatch;
 }
 
+/** Collects the replicas that have something to do, and runs them together in the engine's next turn (turn.ts). */
 export class TurnLoop {
   readonly beats: HeartbeatFastPath;
   readonly #parts: TurnLoopParts;
-  /** The replicas by their next deadline. Each replica is put back into the wheel after it has been processed. */
+  /**
+   * The replicas by their next deadline. Each replica is put back into this timer wheel after it has been processed.
+   */
   readonly #deadlines: DeadlineWheel<Replica>;
   readonly #counts = { ticks: 0, turns: 0, steps: 0 };
   readonly #pace: TurnPacer;
@@ -59,7 +63,7 @@ export class TurnLoop {
     this.#pace.want();
   }
 
-  /** Schedules a turn if `HostWatch` has messages from other hosts to evaluate, or quiesced replicas to wake. */
+  /** Schedules a turn if `HostWatch` has messages from other hosts to evaluate, or quiesced (idle) replicas to wake. */
   hostsChanged(): void {
     if (this.#parts.hosts.pending && !this.#stopped) this.#pace.want();
   }

@@ -10,6 +10,7 @@ const BUSY_PARTS = 4;
 const WAIT_MAX_MS = 2;
 const HURRY_TICKS = 2;
 
+/** The dependencies of a `TurnPacer`, which decides when the engine begins its next pass over its replicas. */
 export interface PaceOptions {
   readonly timers: Timers;
   /** True while an append is in progress. */
@@ -19,10 +20,10 @@ export interface PaceOptions {
 }
 
 /**
- * On a busy host, delays the next turn until the running log append has finished, so that one turn handles both the
- * replicas that wait for the append and the input that arrives meanwhile. This only pays off while appends are fast. A
- * turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the next few ticks. A slow disk
- * therefore does not delay requests that do not need the disk.
+ * On a busy host, delays the next turn (a pass over the replicas) until the running log append has finished. One turn
+ * then handles both the replicas that wait for the append and the input that arrives meanwhile. This only pays off
+ * while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the next
+ * few ticks. A slow disk therefore does not delay requests that do not need the disk.
  */
 export class TurnPacer {
   readonly #options: PaceOptions;
@@ -83,7 +84,8 @@ export class TurnPacer {
 
   #run(): void {
     this.#next = undefined;
-    // Check this only now, after all input was handled: the end of the append may have been part of that input.
+    // Check `#waitedLong` only now, after all input was handled. The end of the append may have been part of that
+    // input, and `appended` has then cleared the flag.
     if (this.#waitedLong) this.#hurryTicks = HURRY_TICKS;
     this.#waitedLong = false;
     if (this.#stopped) return;

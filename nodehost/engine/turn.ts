@@ -15,11 +15,13 @@ import type { Replica } from "./replica.js";
  */
 const GROUP_REPLICAS = 128;
 
+/** The part of a replica that a turn, the engine's pass over its replicas, uses. */
 export interface TurnReplica extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
   readonly rsm: { readonly backlog: number };
   chargeApply?(tookMs: number): void;
 }
 
+/** What all replicas of a turn share: the clock, the log, the transport and the time budgets. */
 export interface TurnContext {
   readonly now: () => TimeMs;
   readonly wal: Pick<WalQueue, "start" | "writing">;
@@ -27,17 +29,18 @@ export interface TurnContext {
   /** Time that each replica may spend applying entries in one turn. */
   readonly applyBudgetMs: number;
   /**
-   * Time that all replicas together may spend applying entries in one turn. The time that the other phases took is
-   * added to it. With a fixed budget, a turn of thousands of replicas would apply entries for only a few, and run the
-   * other phases for all the rest again and again.
+   * Time that all replicas together may spend applying entries in one turn. The budget grows by the time that the other
+   * phases of the turn took. With a fixed budget, a turn of thousands of replicas would apply entries for only a few,
+   * and run the other phases for all the rest again and again.
    */
   readonly turnBudgetMs: number;
   readonly slowCalls: Pick<SlowCallLogger, "log">;
 }
 
 /**
- * Runs the phases of a turn, then `settle` for each replica. Returns the replicas with more entries to apply, first
- * those that got no time. The next turn keeps that order, or a slow `update` would starve the shards behind it.
+ * Runs the phases of a turn, then `settle` for each replica. Returns the replicas with more entries to apply. Those
+ * that got no time in this turn come first. The next turn keeps that order, or a slow `update` would starve the shards
+ * behind it.
  * - step: passes messages, ticks, proposals and reads to each Raft core.
  * - emit: passes each core's output on: updates to the WAL queue, messages to the transport, committed entries to the
  *   state machine.

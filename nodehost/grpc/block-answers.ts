@@ -18,8 +18,8 @@ export interface BlockStream {
   /** Queues an answer that completes `calls` calls. */
   queue(answer: AnswerSent, memory: CallMemoryAccount, calls: number): void;
   /**
-   * Called when the block has begun to pack answers. The stream must call the block's `flush` before it queues or sends
-   * any other answer.
+   * Called when the block has begun to pack answers into a shared buffer. The stream must call the block's `flush`
+   * before it queues or sends any other answer.
    */
   onPacked(block: CallBlockAnswers): void;
   /** Records the latency of answered calls. */
@@ -44,6 +44,7 @@ export interface BlockContent {
   leader(): { readonly leaderReplicaId: number; readonly leaderTerm: number };
 }
 
+/** Collects the answers to one block (a batch of object calls), and packs the small ones into shared messages. */
 export class CallBlockAnswers implements CallBatch {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];

@@ -39,7 +39,10 @@ const WINDOW_BYTES = 16 * 1024 * 1024;
  */
 const PART_BYTES = 64 * 1024;
 const MESSAGE_BYTES = 256 * 1024;
-/** A stream that has had no calls for this long is not counted when the host's window is divided among the streams. */
+/**
+ * The host's window (its limit on open calls) is divided among the active streams. A stream that has had no calls for
+ * this long does not count as active.
+ */
 const IDLE_MS = 2_000;
 /** Time limit for open calls when the host closes. */
 const LEAVE_MS = 400;
@@ -48,6 +51,7 @@ const LEAVE_MS = 400;
 export type CallsDuplex = Pick<ServerDuplexStream<CallsRequestSent, CallsReplySent>, "metadata" | "write"> &
   Pick<NodeJS.ReadWriteStream, "on" | "pause" | "resume" | "end">;
 
+/** The dependencies of `CallStreams`: the services that execute calls, and the host's limits. */
 export interface CallStreamsOptions {
   readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
   readonly objects?: Pick<ObjectService, "call" | "callAll" | "list" | "forward">;
@@ -55,13 +59,15 @@ export interface CallStreamsOptions {
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<CallLimits, "of">;
   /**
-   * Measures the CPU cost of calls, which sizes the window. Also counts the calls that clients rejected under overload.
+   * Measures the CPU cost of calls, which determines the window (the limit on open calls). Also counts the calls that
+   * clients rejected under overload.
    */
   readonly meter?: OverloadMeter;
   /** Tells which shards have calls that are queued for time on the event loop. */
   readonly slices?: Pick<CallScheduler, "hasWaiting">;
 }
 
+/** Serves all call streams of a host. A call stream is a gRPC stream on which one client sends many calls. */
 export class CallStreams {
   readonly #options: CallStreamsOptions;
   readonly #window: CallWindow;
@@ -157,8 +163,8 @@ class CallStream implements BlockStream {
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
   /**
-   * The block of calls that is currently packing answers. Its answers come after all queued answers. To keep that
-   * order, they are queued before any other answer is.
+   * The block (batch of calls) that is currently packing answers into its own buffer. Those answers are newer than all
+   * that are in the queue. To keep that order, they are moved to the queue before any further answer is added to it.
    */
   #packing: CallBlockAnswers | undefined;
   #unsentBytes = 0;
@@ -236,8 +242,8 @@ class CallStream implements BlockStream {
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
-      // Latency is measured from here. The wait in `CallStartScheduler` is left out, because it must not enlarge the
-      // window.
+      // Latency is measured from here. The wait in `CallStartScheduler` is left out, because a higher latency would
+      // enlarge the window (the limit on open calls).
       const sinceMs = this.#options.env.now();
       this.lastCallMs = sinceMs;
       let weight = 0;
@@ -396,7 +402,8 @@ class CallStream implements BlockStream {
 
   #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
     const windowCalls = this.#share();
-    // A window below the usual minimum is not enforced, because it can shrink abruptly while a burst is already in flight.
+    // A window (limit on open calls) below the usual minimum is sent to the client, but not enforced, because the
+    // window can shrink abruptly while a burst of calls is already in flight.
     const enforced = Math.ceil(windowCalls * Math.max(1, WINDOW_CALLS_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };

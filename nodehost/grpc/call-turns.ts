@@ -5,6 +5,7 @@
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
+/** How long all call streams together may spend on starting calls in one event loop iteration. */
 export const CALL_START_BUDGET_MS = 10;
 /**
  * The number of calls that one stream may start before the next stream is served. A batch counts as its number of
@@ -12,16 +13,17 @@ export const CALL_START_BUDGET_MS = 10;
  */
 export const CALLS_PER_START_BATCH = 256;
 
-/** Starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more of them wait. */
+/** A callback that starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more of them wait. */
 export type StartCallBatch = () => boolean;
 
+/** Starts the calls of all call streams round-robin, within a time budget for each event loop iteration. */
 export class CallStartScheduler {
   readonly #now: () => TimeMs;
   readonly #soon: (call: () => void) => void;
   readonly #waiting: StartCallBatch[] = [];
   /**
-   * Time spent on starting calls. It is reset only after it reaches CALL_START_BUDGET_MS, which saves a timer in all
-   * other iterations.
+   * Time spent on starting calls. It is not reset in every event loop iteration, which would need a timer each time,
+   * but only after it reaches CALL_START_BUDGET_MS.
    */
   #spentMs = 0;
 

@@ -3,8 +3,8 @@
  * would only wait, and waiting calls take memory and CPU time from the others.
  *
  * This limit, the window, follows Little's law: calls answered per millisecond × (latency + waiting time). The latency
- * is the shortest measured, which is the latency of network and disk alone. It counts twice, because one shard gets
- * only half of a window.
+ * is the shortest measured, which is the latency of network and disk alone. That latency is doubled in the formula,
+ * because a single shard may use only half of a window.
  *
  * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive,
  * that minimum would admit seconds of work. It is then lowered to the number of calls whose application code runs for
@@ -12,30 +12,31 @@
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
-/** Accepted waiting time in addition to the shortest latency, in milliseconds. */
+/** How long a call may wait in queues, in milliseconds, in addition to the shortest measured latency. */
 const WAIT_MS = 100;
+/** The usual minimum of the window, the host's limit on open calls. Only expensive calls lower it. */
 export const WINDOW_CALLS_MIN = 1_024;
 /**
- * If calls are expensive, the minimum window is lowered to the number of calls whose application code runs for this
- * many milliseconds in total. One shard gets half of the window, which keeps the shard busy for clients with a round
- * trip of up to 200 ms.
+ * If calls are expensive, the minimum window (limit on open calls) is lowered to the number of calls whose application
+ * code runs for this many milliseconds in total. One shard gets half of the window, which keeps the shard busy for
+ * clients with a round trip of up to 200 ms.
  */
 const WORK_MS = 400;
 const EXPENSIVE_CALLS_MIN = 64;
 /**
- * If application code takes less than this fraction of the time, it is not the bottleneck, and the minimum is not
- * lowered.
+ * If application code takes less than this fraction of the time, it is not the bottleneck, and the minimum window is
+ * not lowered.
  */
 const BUSY_SHARE = 0.25;
 /**
- * A call is often answered in the measurement after the one in which it ran, so the minimum falls only if this many
- * measurements agree.
+ * The minimum window falls only if this many measurements agree that calls are expensive. A single measurement can
+ * mislead, because a call often runs in one measurement and is answered in the next.
  */
 const EXPENSIVE_MEASUREMENTS = 4;
 const CALLS_MAX = 65_536;
 /** Duration of a measurement, in milliseconds. */
 const LOOK_MS = 125;
-/** Minimum window of a stream, regardless of the number of streams. */
+/** Minimum window (limit on open calls) of a stream, regardless of the number of streams. */
 const STREAM_MIN = 16;
 
 /** Computes how many calls may be open on all call streams of a host together. */
@@ -91,8 +92,8 @@ export class CallWindow {
   }
 
   /**
-   * Returns the current minimum of the window. It at most doubles every `LOOK_MS`. Otherwise one slow disk write,
-   * during which little application code runs, would admit seconds of work.
+   * Returns the current minimum of the window. It at most doubles every `LOOK_MS`. Little application code runs during
+   * a slow disk write, so calls then appear cheap. Without the limit, one such write would admit seconds of work.
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;

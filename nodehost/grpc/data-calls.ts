@@ -38,7 +38,9 @@ export interface GrpcCallContext {
 
 /** A message as its sender may write it: every field may be absent or null. */
 export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
+/** A client's session, as a gRPC request carries it. */
 export type SessionOnWire = Sent<SessionState>;
+/** The request that proposes one command. */
 export type ProposeOnWire = Sent<{
   shardId: number;
   command: Uint8Array;
@@ -46,7 +48,9 @@ export type ProposeOnWire = Sent<{
   timeoutMs: number;
   atCommit: boolean;
 }>;
+/** The request that proposes several commands to one shard. */
 export type BatchOnWire = Sent<{ shardId: number; commands: readonly Uint8Array[]; timeoutMs: number }>;
+/** The request that runs a query on a shard. */
 export type ReadOnWire = Sent<{
   shardId: number;
   query: Uint8Array;
@@ -55,12 +59,14 @@ export type ReadOnWire = Sent<{
   maxAgeMs: number;
 }>;
 
+/** The request that starts a watch of a query. */
 export type WatchOnWire = Sent<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
 /** The request that opens a session. */
 export type OpenSessionOnWire = Sent<{ shardId: number; timeoutMs: number }>;
 /** The request that closes a session. */
 export type CloseSessionOnWire = Sent<{ session: SessionOnWire; timeoutMs: number }>;
 
+/** The reply to a proposal: the command's result and log index, and the shard's leader. */
 export interface ProposeReply {
   readonly value: number;
   readonly data: Uint8Array;
@@ -69,16 +75,19 @@ export interface ProposeReply {
   readonly leaderTerm: number;
 }
 
+/** The reply to a batch of proposals, with one result per command. */
 export interface BatchReply {
   readonly results: { value: number; data: Uint8Array; index: number }[];
 }
 
+/** The reply to a read. `found` is false if the query returned nothing. */
 export interface ReadReply {
   readonly data: Uint8Array;
   readonly applied: number;
   readonly found: boolean;
 }
 
+/** One answer of a watch, with its log index. */
 export interface WatchReply {
   readonly data: Uint8Array;
   readonly index: number;
@@ -110,8 +119,8 @@ export class DataCalls {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
       throw new OpError("DL_ERR_INVALID_SESSION", what);
     }
-    // Answer at the commit only if there is no session: the session check can still reject a committed command when it
-    // is applied.
+    // `atCommit` asks for an answer as soon as the command is committed. Honor it only if there is no session: the
+    // session check can still reject a committed command when it is applied.
     const notifyCommit = atCommit === true && session.isNoOp;
     const options = callOptions(timeoutMs, limit);
     const state = this.#host.propose(
@@ -163,8 +172,8 @@ export class DataCalls {
   }
 
   /**
-   * Starts a watch. It ends with an error, or when the signal of `limit` aborts. A returned reply is not kept in
-   * memory.
+   * Starts a watch. It ends with an error, or when the signal of `limit` aborts. The iterator keeps no reference to a
+   * reply that it has returned, so the reply's memory can be freed.
    */
   watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterator<WatchReply> {
     const { query, afterIndex, timeoutMs } = request;
@@ -217,6 +226,7 @@ export class DataCalls {
   }
 }
 
+/** Builds the host's `CallOptions` for a call of a remote client, from its timeout and abort signal. */
 export function callOptions(
   timeoutMs: number | null | undefined,
   { signal }: Pick<GrpcCallContext, "signal">,
@@ -226,6 +236,7 @@ export function callOptions(
   return timeoutMs ? { timeoutMs, signal, isRemote } : { signal, isRemote };
 }
 
+/** Returns the result of a request that has completed, and throws the matching error for any other. */
 export function throwUnlessCompleted(outcome: RequestResult): RequestResult {
   if (outcome.code !== "completed") throw errorOf(outcome);
   return outcome;

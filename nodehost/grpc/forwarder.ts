@@ -2,7 +2,7 @@
  * Forwards proposals, reads and session calls for shards without a local replica to a host that has a replica, so that
  * clients need no routing. The masters' registry says which hosts these are. Without the registry, the caller gets this
  * host's own error. A call of an object is forwarded only to the host that the caller names, because the caller counts
- * how many hosts a command may have crashed.
+ * how many hosts a command may have crashed, and so must choose each host itself.
  *
  * Invariants:
  * - A call is forwarded by one host only: a forwarded call has FORWARDED_METADATA_KEY, and is never forwarded again.
@@ -36,12 +36,16 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
 export const FORWARDED_METADATA_KEY = "drumline-forwarded";
-/** Metadata key of forwarded calls that carry the name and role of their caller. Hosts before 0.4 send neither. */
+/**
+ * Metadata key of forwarded calls that carry the name and role of their caller. Hosts before 0.4 send neither the name
+ * nor the role.
+ */
 export const FOR_CALLER_METADATA_KEY = "drumline-for-caller";
 
 /** Timeout for connecting to the host that a caller names. That host may be dead, and the caller has others to try. */
 const REACH_MS = 500;
 
+/** The identity, certificate and shard registry of the host that forwards calls. */
 export interface ForwarderOptions {
   readonly hostId: HostId;
   readonly registry: Pick<RegistryFeed, "hostsOf">;
@@ -65,13 +69,14 @@ export interface RefusedCall {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Forwards the calls that this host cannot serve to other hosts that have a replica of the shard. */
 export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #links = new Map<string, HostLink>();
   readonly #ranking: HostRanking;
   /**
-   * The links that forward under a caller's name, keyed by the metadata of the caller's stream or watch, then by the
-   * target address. Their streams close when idle.
+   * The links to other hosts whose calls carry the original caller's name. They are keyed by the metadata of the
+   * caller's stream or watch, then by the target address. Their streams close when idle.
    */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
@@ -124,8 +129,8 @@ export class Forwarder {
   }
 
   /**
-   * Passes a call of objects to the host that the caller names. Resolves to undefined if that is this host, which the
-   * caller knows under another address.
+   * Passes a call of objects to the host that the caller names. Resolves to undefined if the named host turns out to be
+   * this host, which happens if the caller knows it under another address.
    */
   async forwardTo(
     { address, objectCall, objectList }: ForwardSent,

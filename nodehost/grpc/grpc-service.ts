@@ -42,6 +42,7 @@ import { pinHandlers } from "./pin-calls.js";
 import { RoutedCalls } from "./routed-calls.js";
 import { uploadHandlers } from "./upload-calls.js";
 
+/** The options of `startNodeHostService`, which starts a host's gRPC API. */
 export interface GrpcServiceOptions {
   readonly host: HostCalls;
   /** `host:port`; port 0 takes any free port. */
@@ -56,6 +57,7 @@ export interface GrpcServiceOptions {
   readonly guard?: Guard | undefined;
 }
 
+/** The running gRPC API of a host. */
 export interface GrpcService {
   /** Address with the port that is actually bound. */
   readonly address: string;
@@ -365,8 +367,9 @@ function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => 
 }
 
 /**
- * Refuses calls that are meant for another deployment. A reinstalled machine can found a new deployment at the address
- * of a former host, with the same shard ids, and without certificates nothing else tells the two apart.
+ * Refuses calls that are meant for another deployment. A reinstalled machine can create a new deployment at the address
+ * of a former host, with the same shard ids. Without certificates, only the deployment id distinguishes the new host
+ * from the former one.
  */
 function refuseOtherDeployments(deploymentId: () => number): ServerInterceptor {
   return (_method, call) => {

@@ -32,6 +32,7 @@ import { FOR_CALLER_METADATA_KEY, FORWARDED_METADATA_KEY, type Forwarder } from 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
 
+/** The gRPC request that calls a command or query of an object, or a built-in operation. */
 export type ObjectCallOnWire = Sent<{
   shardId: number;
   type: string;
@@ -44,6 +45,7 @@ export type ObjectCallOnWire = Sent<{
   isFromServer: boolean;
   timeoutMs: number;
 }>;
+/** The gRPC request for one page of the keys of an object type in a shard. */
 export type ObjectListOnWire = Sent<{
   shardId: number;
   type: string;
@@ -60,6 +62,7 @@ interface ObjectLimit {
 const NOTHING = new Uint8Array(0);
 const BROWSER_CALL = "a call in the name of a user";
 
+/** The dependencies of an `ObjectService`. */
 export interface ObjectServiceOptions {
   readonly host: Pick<HostCalls, "objects" | "machineOf">;
   readonly registry: Pick<RegistryFeed, "leaderOf">;
@@ -68,6 +71,7 @@ export interface ObjectServiceOptions {
   readonly isGuarded: boolean;
 }
 
+/** Serves the gRPC calls of objects: checks the caller's role, and passes each call to the host's objects. */
 export class ObjectService {
   readonly #options: ObjectServiceOptions;
 
@@ -94,7 +98,8 @@ export class ObjectService {
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
     demandRoleFor(request, metadata);
-    // A backup must distinguish a shard of another app from one that is not ready, even on a host without objects.
+    // Check the shard's app first. On a host without objects the call below fails as "not ready", and a backup must be
+    // able to distinguish that from a shard of another app.
     if (operation?.checksApp) throwUnlessObjectShard(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;
@@ -118,8 +123,9 @@ export class ObjectService {
   }
 
   /**
-   * Starts a block (a batch) of object calls, or throws. No further role check is needed: in a block, a type that is
-   * empty or has `BROWSER_TYPE_PREFIX` gets no special treatment, and is simply an unknown object type.
+   * Starts a block (a batch) of object calls, or throws. No further role check is needed. A single call may need a
+   * higher role if its type is empty (a built-in operation) or has `BROWSER_TYPE_PREFIX`. In a block, such a type gets
+   * no special treatment, and is simply an unknown object type.
    */
   callAll(request: BlockSent, block: ReceivedCallBlock, metadata: Metadata): void {
     const shardId = request.shardId ?? 0;
@@ -165,8 +171,8 @@ export class ObjectService {
   }
 
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
-    // A host before 0.4 does not say on whose behalf it forwards, and with its certificate a query could name any
-    // caller.
+    // A host before 0.4 does not say on whose behalf it forwards. Its forwarded query arrives with a host's
+    // certificate, and so could name any caller.
     if (metadata.get(FORWARDED_METADATA_KEY).length > 0 && metadata.get(FOR_CALLER_METADATA_KEY).length === 0) {
       throw new OpError(
         "DL_ERR_SHARD_NOT_READY",
@@ -212,7 +218,8 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   const type = request.type ?? "";
   if (stripBrowserPrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
   if (!isOperationCall({ type })) return;
-  // An unknown operation needs "admin", because this host may forward it, with its own certificate, to a later version.
+  // An unknown operation needs "admin", because this host may forward it to a host of a later version, which knows the
+  // operation and trusts this host's certificate.
   const role = operationOf(request)?.role ?? "admin";
   if (role !== "data") demandRole(metadata, role, `${request.name} of objects`);
 }
@@ -228,6 +235,7 @@ function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metada
   return { ...call, type, needsSchema: isFromBrowser || call.needsSchema, needsAuthorize: isFromBrowser };
 }
 
+/** True if this host runs a replica of the shard, and its state machine is that of replicated objects. */
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {
   const machine = host.machineOf(shardId);
   return machine !== undefined && HOLDS_OBJECTS in machine;

@@ -5,6 +5,7 @@
 import type { RoleTable } from "../../shared/access/index.js";
 import type { CALLS, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 
+/** The role that a caller needs for each gRPC method of a host. */
 export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: typeof CALLS }> = {
   getNodeHostInfo: "read",
   getShardMembership: "read",
@@ -20,14 +21,15 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   closeSession: "data",
   queryRaftLog: "data",
   getStateHash: "read",
-  // Makes this host call another host.
+  // Needs "operate" because it makes this host call another host.
   askHost: "operate",
   markState: "operate",
   requestLeaderTransfer: "operate",
   // Writes to any path on the host's machine that the caller chooses.
   requestSnapshot: "admin",
   exportPinned: "admin",
-  // Releases the shard's previous pinned state, which may belong to a backup in progress.
+  // Needs "admin" because it releases the shard's previous pinned (captured) state, which may belong to a backup in
+  // progress.
   pinState: "admin",
   // These read or replace the whole state of a shard.
   streamExport: "admin",

@@ -16,6 +16,7 @@ import { throwUnlessObjectShard } from "./object-calls.js";
 
 type PinHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
 
+/** Creates the handlers of the gRPC methods that capture ("pin") a replica's state for a backup, and export it. */
 export function pinHandlers(host: HostCalls): PinHandlers {
   const pins = new Map<ShardId, PinnedState>();
   const take = (shardId: ShardId, index: number): PinnedState => {

@@ -24,6 +24,7 @@ const NOTHING = new Uint8Array(0);
 type Relayed = Omit<WatchReply, "data"> & { data: Uint8Array };
 type Replies = AsyncIterator<Sent<WatchReply>>;
 
+/** Serves proposals, reads, watches and sessions with the local replica, or else forwards them to another host. */
 export class RoutedCalls {
   readonly #local: DataCalls;
   readonly #forwarder: Pick<Forwarder, "forward" | "forCaller">;
@@ -75,8 +76,8 @@ export class RoutedCalls {
   }
 
   /**
-   * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. A returned
-   * reply is not kept in memory.
+   * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. The iterator
+   * keeps no reference to a reply that it has returned, so the reply's memory can be freed.
    */
   watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterable<Sent<WatchReply>> {
     let replies: Replies | undefined;
@@ -144,8 +145,8 @@ export class RoutedCalls {
 
 /**
  * Relays the newest reply of a watch on another host, and counts the reply against the memory limit while it waits for
- * a slow reader. The generators that pass a reply on keep a reference to it while they wait, so its data is cleared
- * after delivery.
+ * a slow reader. The generators that pass a reply on keep a reference to it while they wait, so the reply's data is
+ * cleared after delivery, to free that memory.
  */
 async function* relay(source: AsyncIterable<Relayed>, limit: GrpcCallContext): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();

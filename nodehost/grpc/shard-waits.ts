@@ -11,6 +11,7 @@ import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 /** The largest value of `ShardWait.wait_ms`. */
 const UNLIMITED_MS = 2 ** 32 - 1;
 
+/** Tracks how long the calls of each shard currently wait on this host, so that clients can be told. */
 export class ShardWaitTracker {
   readonly #slices: Pick<CallScheduler, "hasWaiting"> | undefined;
   /** The slowest recent answer of each shard. */
@@ -29,6 +30,7 @@ export class ShardWaitTracker {
   report(shardIds: readonly ShardId[], nowMs: TimeMs): { shardId: ShardId; waitMs: number }[] {
     return [...new Set(shardIds)].flatMap((shardId) => {
       // A shard whose calls are queued for the event loop may answer nothing for seconds, but is certain to be served.
+      // So report an unlimited wait, which keeps the client from switching hosts.
       const waitMs = this.#slices?.hasWaiting(shardId) === true ? UNLIMITED_MS : this.#latencyOf(shardId, nowMs);
       return waitMs > 0 ? { shardId, waitMs: Math.ceil(waitMs) } : [];
     });

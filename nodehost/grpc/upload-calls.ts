@@ -14,6 +14,7 @@ import type { App } from "../rsm/index.js";
 
 type UploadHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "uploadExport" | "importUpload">;
 
+/** Creates the handlers of the gRPC methods that upload an export to this host, and start a replica from it. */
 export function uploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>): UploadHandlers {
   const cleared = host.uploads.clear();
   return {

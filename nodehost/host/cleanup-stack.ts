@@ -12,6 +12,7 @@ interface Step {
   readonly close: () => Promise<unknown>;
 }
 
+/** A list of named cleanup steps, which `run` executes in reverse order within a time limit. */
 export class CleanupStack {
   readonly #steps: Step[] = [];
   #last: Step | undefined;

@@ -203,7 +203,8 @@ function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics
 
 /**
  * Creates the log directory for a new host, before its identity is first written. If there is an identity but no log
- * directory, throws DL_ERR_DATA_LOST: the log was removed, and with it all votes of this host (P49).
+ * directory, throws DL_ERR_DATA_LOST: the log was removed, and with it all votes of this host, which could then vote
+ * twice in a term (P49 in docs/internals/pitfalls.md).
  */
 async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
   const directory = dataPaths({ dataDir }).logDb;

@@ -120,10 +120,10 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /**
-   * The check behind `/readyz` of `drumline nodehost`. Returns "" if the host is ready, so that a rolling restart may
-   * stop the next host: every replica with data here runs and has caught up once. Otherwise it returns one line for
-   * each reason. The host begins to check at the first call, so poll it. A host that was ready stays ready until it
-   * closes, or until its data directory is refused.
+   * The check behind `/readyz` of `drumline nodehost`. The host is ready when every replica with data here runs and has
+   * caught up once, so that a rolling restart may stop the next host. Returns "" if the host is ready, and otherwise
+   * one line for each reason. The host begins to check at the first call, so poll it. A host that was ready stays ready
+   * until it closes, or until its data directory is refused.
    */
   whyNotReady(): string {
     const { closed, refusal } = this.parts.engine;

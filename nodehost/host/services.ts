@@ -41,6 +41,7 @@ import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
 import { REFUSED_DIRECTORY_ADVICE } from "../peers/peer-gate.js";
 import type { App } from "../rsm/index.js";
 
+/** The parts of an opened host that `startServices` needs. */
 export interface ServicesContext {
   readonly host: HostCalls;
   readonly env: Env;
@@ -78,6 +79,7 @@ const REGISTRY_PAGE_MS = 1_000;
  */
 const CONCURRENT_RESTARTS = 4;
 
+/** Restarts the host's replicas, then starts its gRPC API and its reports to the masters, if they are configured. */
 export async function startServices(context: ServicesContext): Promise<Services> {
   const { host, env, files } = context;
   const { options } = host;
@@ -132,8 +134,8 @@ export async function startServices(context: ServicesContext): Promise<Services>
 }
 
 /**
- * Indexes the apps by name. An app that runs objects is also registered under a second name, which keyspaces stored on
- * disk use.
+ * Indexes the apps by name. An app that runs objects is also registered under a second name. A keyspace uses that
+ * second name if its objects are stored on disk.
  */
 function appsByName(given: readonly App[]): Map<string, App> {
   const apps = new Map(given.map((app) => [app.name, app]));
@@ -182,9 +184,9 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
 }
 
 /**
- * Handles a master's refusal of this host. The data directory is refused, which stops its replicas permanently, only if
- * it is outdated or copied, or if this host was removed. A removed host continues as long as a replica runs here,
- * because that replica's shard may need it.
+ * Handles a master's refusal of this host. Refusing the data directory stops its replicas permanently. So that happens
+ * only if the directory is outdated or copied, or if this host was removed. A removed host continues as long as a
+ * replica runs here, because that replica's shard may need it.
  */
 function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {

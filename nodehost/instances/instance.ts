@@ -28,6 +28,7 @@ export interface Instance {
   openHost(options: NodeHostOptions): Promise<NodeHost>;
 }
 
+/** Creates the `Instance` that is passed to the application's `start`. `number` runs from 1 to `count`. */
 export function createInstance(number: number, count: number): Instance {
   return {
     number,

@@ -18,6 +18,7 @@ const IDLE_MS = 5_000;
 /** The idle child processes of a host, keyed by the path of the program that they run. */
 export type IdleCheckProcesses = Map<string, CheckProcess>;
 
+/** A child process that checks LMDB environments for damage, one at a time. It is reused after a check that passed. */
 export class CheckProcess {
   readonly #idle: IdleCheckProcesses;
   readonly #program: string;
@@ -50,7 +51,7 @@ export class CheckProcess {
     child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-OUTPUT_LENGTH_MAX);
     });
-    // A request cannot be written to a child that has exited. The "close" event reports that.
+    // Ignore the error of writing a request to a child that has exited. The "close" event reports the exit.
     child.stdin?.on("error", () => {});
   }
 
@@ -88,7 +89,7 @@ export class CheckProcess {
 
   /**
    * Sets the timer that kills the child, and sets whether the child keeps the host's process alive. An idle child must
-   * not do so. It exits by itself when its stdin closes.
+   * not keep the host alive. When the host exits, the child's stdin closes, and the child exits by itself.
    */
   #killAfter(delayMs: number, reference: "ref" | "unref"): void {
     clearTimeout(this.#timer);

@@ -76,6 +76,7 @@ export async function commitLmdb(directory: string, begin: () => Promise<unknown
   }
 }
 
+/** Creates the DL_ERR_DISK_FULL error for the LMDB environment in `directory`. */
 export function lmdbDiskFullError(directory: string, cause: unknown): OpError {
   return new OpError("DL_ERR_DISK_FULL", `no room for LMDB in ${directory}`, { cause });
 }

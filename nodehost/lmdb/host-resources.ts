@@ -5,6 +5,7 @@ import type { IdleCheckProcesses } from "./check-process.js";
 import { LargeValueLoader, LargeValuePredictor } from "./large-values.js";
 import { PageCacheWarmer } from "./page-cache.js";
 
+/** What all LMDB files of one host share: idle check processes, and the helpers that fill the page cache. */
 export class SharedLmdbResources {
   readonly idleChecks: IdleCheckProcesses = new Map();
   readonly pageCache = new PageCacheWarmer();

@@ -29,6 +29,7 @@ export class LargeValuePredictor {
   }
 }
 
+/** Brings a large LMDB value into the kernel's page cache with ordinary reads, which avoids a fault per page. */
 export class LargeValueLoader {
   #buffer: Buffer | undefined;
 

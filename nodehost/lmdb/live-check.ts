@@ -39,8 +39,8 @@ export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
     runChildWithoutPreloadsFirst((env) => run(check, () => new CheckProcess(check.idle, program, env)));
   const reused = await run(check, () => CheckProcess.takeIdle(check.idle, program));
   const first = reused.verdict === "notBegun" ? await read() : reused;
-  // A damaged replica is replaced, so confirm the verdict with a second child. Real damage is found again, whereas a
-  // random failure of one process is not.
+  // The verdict "damaged" causes the replica to be replaced, so confirm it with a second child. Real damage is found
+  // again, whereas a random failure of one process is not.
   const { verdict, ended } = first.verdict === "damaged" ? await read() : first;
   if (verdict === "sound") return;
   if (verdict === "damaged") throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: its check ended with: ${ended}`);

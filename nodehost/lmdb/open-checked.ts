@@ -37,8 +37,9 @@ export interface CheckedLmdb {
   /** Size of the file when it was opened. */
   readonly bytes: number;
   /**
-   * True if the file was not closed cleanly, and is checked before its use instead of in the background. A child
-   * process has then already read its pages, and the caller should compare the content with its stored checksums.
+   * True if the file was not closed cleanly, and its check cannot be left to the background. A child process has then
+   * already read its pages. Before using the file, the caller should also compare the content with its stored
+   * checksums.
    */
   readonly isUnclean: boolean;
   /** The path to pass to `withReadAhead`. This and the other optional members are absent on a simulated disk. */
@@ -63,13 +64,14 @@ export interface CheckedLmdb {
  */
 export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
 
+/** The options of `openCheckedLmdb`. */
 export interface OpenOptions extends RewriteOptions {
   readonly env?: (NonNullable<RewriteOptions["env"]> & { readonly shared?: SharedStoreResources }) | undefined;
   readonly inTurn?: RewriteQueue | undefined;
   readonly coding?: LmdbEncoding;
   /**
-   * Set it if the caller will run `check` soon whenever `isUnchecked` is true. By default, the file is checked before
-   * it is opened after a crash.
+   * Set it if the caller will run `check` soon whenever `isUnchecked` is true. Without this option, a file that a crash
+   * has left is checked before it is opened.
    */
   readonly checksLater?: boolean;
 }

@@ -1,7 +1,7 @@
 /** Options of every LMDB environment. */
 
 /**
- * `overlappingSync: false`: a commit resolves when it is flushed, and is not visible before, also after a crash.
+ * `overlappingSync: false`: a commit resolves when it is flushed. Until then it is not visible, not even after a crash.
  * `eventTurnBatching: false`: otherwise lmdb creates a promise for each batch that callers cannot reach, so its
  * rejection would be unhandled when the commit fails.
  */

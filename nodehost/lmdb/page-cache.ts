@@ -13,18 +13,23 @@ import { availableMemoryBytes } from "../../shared/env/heap.js";
 const SAMPLE_MS = 10;
 /** If the previous sample is older than this, the absence of page faults says nothing about the page cache. */
 const PAUSE_MS = 10_000;
-/** One wait for the disk costs about as much as prefetching this many records that are already cached. */
+/**
+ * The break-even point of prefetching: one page fault, which waits for the disk, costs about as much as needlessly
+ * prefetching this many records that are already cached.
+ */
 const READS_PER_FAULT = 32;
 /**
- * The value of `#debt` above which prefetching is on, and its upper limit. A few stray page faults do not turn
- * prefetching on, and about 2,000 reads without a fault turn it off.
+ * Thresholds for `#debt`, a score that page faults raise and reads lower. Prefetching is on above `cold`, and `max` is
+ * the score's upper limit. A few stray page faults do not turn prefetching on, and about 2,000 reads without a fault
+ * turn it off.
  */
 const DEBT = { cold: 4 * READS_PER_FAULT, max: 64 * READS_PER_FAULT };
 /** The files are loaded only if they take at most this share of the available memory. */
 const MEMORY_SHARE = 1 / 2;
 /**
- * Evicted files are loaded again only after one page fault per this many bytes of their total size. This limits the
- * reloading if other processes keep taking the page cache.
+ * Files that were evicted from the page cache are loaded again only after enough page faults: one per this many bytes
+ * of their total size, which is 16 faults per MiB. This limits the reloading if other processes keep taking the page
+ * cache.
  */
 const RELOAD_BYTES_PER_FAULT = 64 * 1024;
 const CHUNK_BYTES = 1024 * 1024;
@@ -120,7 +125,8 @@ export class PageCacheWarmer {
       const limitBytes = MEMORY_SHARE * this.#probe.availableBytes();
       const buffer = Buffer.allocUnsafeSlow(CHUNK_BYTES);
       for (const file of this.#queued) {
-        // Further files may be opened meanwhile, as at the start of a host.
+        // Check the total size again before each chunk, because further files may be opened meanwhile, as at the start
+        // of a host.
         const isWanted = (): boolean => this.#queued.has(file) && this.#totalBytes <= limitBytes;
         if (isWanted()) await readWhile(file, buffer, isWanted).catch(() => {});
         this.#queued.delete(file);

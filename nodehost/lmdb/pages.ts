@@ -40,6 +40,7 @@ export function childrenOf(page: Buffer): number[] {
   return nodesOf(page, PAGE.isBranch).map((node) => readUint48At(page, node));
 }
 
+/** Returns the number of records in a leaf page, and the positions of its large values. */
 export function parseLeafPage(page: Buffer): Leaf {
   const nodes = nodesOf(page, PAGE.isLeaf);
   return { records: nodes.length, values: nodes.flatMap((node) => largeValueAt(page, node) ?? []) };
@@ -92,6 +93,7 @@ function nodesOf(page: Buffer, kind: number): number[] {
   return nodes;
 }
 
+/** Reads a 48-bit little-endian integer, such as a page number. */
 export function readUint48At(page: Buffer, offset: number): number {
   return page.readUIntLE(offset, PAGE_NUMBER_BYTES);
 }

@@ -34,18 +34,24 @@ class ReadAhead {
   readonly #windows: AsyncGenerator<number>;
   readonly #closed = new AbortController();
   #next: Promise<number> | undefined;
-  /** The number of records that have been loaded, excluding and including the newest window. */
+  /**
+   * The number of records that have been loaded. `#safe` excludes the newest window (group of pages), and `#read`
+   * includes it.
+   */
   #safe = 0;
   #read = 0;
 
-  /** The scan must have a read transaction, or the file no writer, so that no page is reused meanwhile. */
+  /**
+   * No page may be reused during the scan. So either the scan must have a read transaction, or the file must have no
+   * writer.
+   */
   constructor(file: string) {
     this.#windows = readAheadWindows(file, WINDOW_BYTES, this.#closed.signal);
   }
 
   /**
-   * Waits until the read-ahead is one whole window ahead of a scan that has read `records` records. That margin is
-   * needed because one step of the scan may cross the end of a window. Never rejects.
+   * Waits until the read-ahead is one whole window (`WINDOW_BYTES` of pages) ahead of a scan that has read `records`
+   * records. That margin is needed because one step of the scan may cross the end of a window. Never rejects.
    */
   async pass(records: number): Promise<void> {
     while (records >= this.#safe) {
@@ -161,7 +167,7 @@ class Tree {
     let count = 0;
     for (const { records, values } of leaves) {
       for (const { first, bytes } of values) {
-        // Some leaves have far larger values than the average.
+        // End the window early if it has grown too large, because some leaves have far larger values than the average.
         if (pages.length >= 2 * windowPages) {
           await this.#read(pages.splice(0));
           yield count;

@@ -32,6 +32,7 @@ const PROGRESS_MS = 5_000;
 
 type LogEnv = Pick<Env, "logger" | "now">;
 
+/** The options of `rewriteLmdb`, which copies an LMDB file's records to a new, smaller file. */
 export interface RewriteOptions {
   /** Cancels the copy after its current transaction. The file then stays unchanged. */
   readonly signal?: AbortSignal | undefined;

@@ -7,12 +7,14 @@
  * - Length 1: the next start opens the LMDB immediately, and checks it in the background.
  *
  * Invariant: the length is 0 until the check after a crash has passed. It is also 0 during the first commit, because
- * only a commit reads the list of free pages. So if damage crashes one start, the next start finds that damage.
+ * only a commit reads the list of free pages, so damage in that list shows only then. So if damage crashes one start,
+ * the next start finds that damage.
  */
 import { statSync, truncateSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
 
+/** The marker file that exists while an LMDB is open, and so tells the next start whether there was a crash. */
 export class InUseMarkerFile {
   /** The state in which the previous process left the file. */
   readonly found: "closed" | "suspect" | "trusted";
@@ -68,8 +70,8 @@ export class InUseMarkerFile {
   }
 
   /**
-   * The state is stored as a length because that needs no space on a full disk. It needs no sync either, because it
-   * survives a crash of the process.
+   * The state is stored as the marker file's length, because changing a length needs no space on a full disk. It needs
+   * no sync either, because even an unsynced length survives a crash of the process.
    */
   #setLength(length: number): void {
     try {

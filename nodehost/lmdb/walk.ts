@@ -29,6 +29,7 @@ const LEFT_BYTES = 16 * 1024 * 1024;
  */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
+/** The result of a child process that has checked an LMDB environment for damage. */
 export interface LmdbCheckResult {
   /**
    * `notBegun`: the child did not start, or did not get as far as opening the environment. `unfinished`: something

@@ -12,6 +12,7 @@ export interface CheckpointChange {
   readonly value: Uint8Array | undefined;
 }
 
+/** A small, durable key-value store beside the write-ahead log, for its list of segments and of removed replicas. */
 export interface CheckpointStore {
   /** Returns all rows. DL_ERR_LOGDB_CORRUPT if a checksum does not match. */
   load(): Promise<ReadonlyMap<string, Uint8Array>>;

@@ -18,6 +18,7 @@ const CRC_BYTES = 4;
 const SUM_KEY = "!sum";
 const SUM_BYTES = 8;
 
+/** How `lmdbCheckpointFactory` opens a checkpoint store. */
 export interface LmdbCheckpointOptions {
   /** Opens only an existing store, and refuses commits. */
   readonly readOnly?: boolean;
@@ -25,6 +26,7 @@ export interface LmdbCheckpointOptions {
   readonly walk?: boolean;
 }
 
+/** Returns the function that opens the log's `CheckpointStore` on LMDB. */
 export function lmdbCheckpointFactory(crc32: Crc32, how: LmdbCheckpointOptions = {}): CheckpointStoreFactory {
   return async (directory) => {
     const file = `${directory}/data.mdb`;

@@ -3,10 +3,10 @@
  *
  * Everything in one `append` call is durable, all or nothing, when its promise resolves. The engine has one append in
  * flight and merges what arrives meanwhile. If a write fails, or does not settle within LIMITS.walWriteDeadlineMs of
- * process time, durability can no longer be guaranteed: `onFatal` is called once, every later call rejects with the
- * same FatalStorageError, and the host must stop, because a retried fsync loses data silently. The only exception is a
- * full disk that is detected before anything is written: the append fails with DL_ERR_DISK_FULL, and the log stays
- * usable.
+ * the time in which the process could run, durability can no longer be guaranteed: `onFatal` is called once, every
+ * later call rejects with the same FatalStorageError, and the host must stop, because a retried fsync loses data
+ * silently. The only exception is a full disk that is detected before anything is written: the append fails with
+ * DL_ERR_DISK_FULL, and the log stays usable.
  *
  * Every implementation must pass `suite.ts`.
  */
@@ -79,7 +79,7 @@ export interface RecoveredReplica extends ReplicaKey {
 export interface Recovery {
   /** Replicas whose data was deleted by `remove`. */
   readonly removed: readonly ReplicaKey[];
-  /** Highest WAL sequence found. */
+  /** The highest sequence number that recovery found. Each write to the write-ahead log (WAL) has such a number. */
   readonly walSequence: number;
   /**
    * Set if lost records may have belonged to replicas that are not listed: an unlisted replica may have run here before
@@ -96,8 +96,8 @@ export interface LogDbMetrics {
   /** Disk space used by the log, in bytes. */
   readonly diskBytes: number;
   /**
-   * The number of durable writes, of appends and of the log's own records (checkpoints, seals), and their total
-   * duration.
+   * The number of durable writes, and in `writeMs` their total duration. Both cover appends and the log's own records:
+   * checkpoints, and seals (empty writes that prove the previous write complete).
    */
   readonly durableWrites: number;
   readonly writeMs: number;

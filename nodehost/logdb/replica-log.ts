@@ -16,6 +16,7 @@ export interface LogRange {
   readonly term: Term;
 }
 
+/** The in-memory index of one replica's log: its bounds, and the stored blocks that hold its entries. */
 export class ReplicaLog<R extends LogRange> {
   #first: Index = 1;
   #last: Index = 0;

@@ -8,6 +8,7 @@ import type { ReplicaKey } from "./port.js";
  */
 export type LogSpaceState = "ample" | "short" | "none";
 
+/** The optional method with which a log says how much it can still accept on a full disk. */
 export interface ReportsLogSpace {
   /**
    * Returns how much the log can still accept. It must be cheap, because it is called for every proposal. A log without
@@ -21,6 +22,7 @@ export interface ReplicaLogUsage extends ReplicaKey {
   readonly liveBytes: number;
 }
 
+/** The disk space that the log occupies, and the replicas whose entries occupy it. */
 export interface LogDiskUsage {
   /** Number of segments in use. */
   readonly segments: number;
@@ -30,6 +32,7 @@ export interface LogDiskUsage {
   holders(): Iterable<ReplicaLogUsage>;
 }
 
+/** The optional methods with which a log can be made to use less disk space. */
 export interface CanShrink {
   /** Limits the length of new segments to `bytes`, unless a single append needs more. */
   limitSegments?(bytes: number): void;
@@ -40,6 +43,7 @@ export interface CanShrink {
   shrink?(segmentBytes: number): Promise<void>;
 }
 
+/** The optional method with which a log reports what occupies its disk space. */
 export interface ReportsDiskUsage {
   use?(): LogDiskUsage;
 }

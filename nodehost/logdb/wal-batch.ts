@@ -16,7 +16,7 @@ import {
 } from "./wal-record.js";
 import { keyText, type RemovedSet, type ReplicaTable, type Segment, type WalRange, WalReplica } from "./wal-replica.js";
 
-/** Updates that the log writes as one frame. */
+/** Updates that the log writes as one frame, which is the unit of a durable write. */
 export interface Append {
   readonly recordCount: number;
   readonly bodyBytes: number;
@@ -28,6 +28,7 @@ export interface Append {
   apply(ranges: readonly WalRange[]): readonly ReplicaKey[];
 }
 
+/** The replicas that the log knows: those that have data in it, and those that were removed. */
 export interface Replicas {
   readonly table: ReplicaTable;
   readonly removed: RemovedSet;
@@ -77,6 +78,7 @@ function planOf(replica: WalReplica, replicas: Replicas, serial: number): Projec
   return plan;
 }
 
+/** Where a frame (one write of the log) is placed: its sequence number, its segment file and its offset. */
 export interface FramePosition {
   readonly sequence: number;
   readonly segment: Segment;
@@ -128,7 +130,8 @@ function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: Fr
     const replica = replicas[i] as WalReplica;
     frame.record(replica, replica.lastSequence, part.bytes);
     writeUpdate(frame, part, placed);
-    // The replica's next record names this frame as its predecessor, even if that record is in the same frame.
+    // Each record names the frame with its replica's previous record, so that recovery can detect a lost one. The next
+    // record must name this frame, even if it is itself in this frame.
     replica.lastSequence = sequence;
   }
   return ranges;
@@ -174,6 +177,7 @@ export interface Checkpoint {
   readonly totalBytes: number;
 }
 
+/** Collects the current state of all replicas for a checkpoint frame, and computes that frame's size. */
 export function measureCheckpoint(table: ReplicaTable): Checkpoint {
   const rows: { replica: WalReplica; row: CheckpointRow; bytes: number }[] = [];
   let bodyBytes = 0;
@@ -186,6 +190,7 @@ export function measureCheckpoint(table: ReplicaTable): Checkpoint {
   return { rows, bodyBytes, totalBytes: frameLayout(rows.length, bodyBytes).totalBytes };
 }
 
+/** Begins a frame in the builder, and fills it with the checkpoint's record of each replica. */
 export function writeCheckpoint(frame: FrameBuilder, checkpoint: Checkpoint): void {
   frame.begin(checkpoint.rows.length, checkpoint.bodyBytes);
   for (const { replica, row, bytes } of checkpoint.rows) {

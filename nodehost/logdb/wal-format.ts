@@ -2,23 +2,30 @@
  * Encoding of WAL frames: header, table of contents, trailer. docs/internals/storage.md has the tables.
  *
  * A frame begins on a 4 KiB boundary: header, table of contents, body, zero padding, then a trailer that repeats header
- * and table of contents in blocks of its own. The checksum seed and the fields of a header bind it to its data set,
- * segment, generation and block, so that bytes from an earlier use of the file, or in a wrong place, are never
- * accepted.
+ * and table of contents in blocks of its own. The checksum seed and the fields of a header bind it to its data set, its
+ * segment, the segment's generation (which use of the file this is) and its block. Thus bytes from an earlier use of
+ * the file, or in a wrong place, are never accepted.
  */
 import { getU64, setU64 } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 
+/** The alignment of the write-ahead log: each frame begins at a multiple of this size, and is padded to one. */
 export const WAL_BLOCK_BYTES = 4096;
 const WAL_FORMAT_VERSION = 1;
+/** Size of the header of a frame, which is one write of the write-ahead log. */
 export const FRAME_HEADER_BYTES = 64;
 const TOC_ENTRY_BYTES = 32;
 const MAGIC = 0x4657_4c44; // "DLWF" in the order of the bytes
 
+/**
+ * What a frame (one write of the log) holds. `Data`: updates of replicas. `Checkpoint`: the state of all replicas,
+ * without entries. `Seal`: no records; it only proves that the previous frame was durable.
+ */
 export const FrameKind = { Data: 1, Checkpoint: 2, Seal: 3 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
+/** Which of a frame's two copies of its header this is: the one at its start, or the one in its trailer. */
 export const FramePart = { Head: 0, Trailer: 1 } as const;
 export type FramePart = (typeof FramePart)[keyof typeof FramePart];
 
@@ -30,6 +37,7 @@ export interface SegmentIdentity {
   readonly seed: number;
 }
 
+/** The decoded header of a frame, which is one write of the write-ahead log. */
 export interface FrameHeader {
   readonly kind: FrameKind;
   readonly part: FramePart;
@@ -54,6 +62,7 @@ export interface TocEntry extends ReplicaKey {
   readonly length: number;
 }
 
+/** Returns the initial value for the header checksums of one use of a segment file. */
 export function segmentSeed(crc32: Crc32, dataSetId: DataSetId, id: number, generation: number): number {
   return crc32(new TextEncoder().encode(`drumline-wal/${dataSetId}/${id}/${generation}`));
 }
@@ -65,12 +74,14 @@ export interface FrameLayout {
   readonly totalBytes: number;
 }
 
+/** Computes the positions of a frame's body and trailer, and the frame's total size. */
 export function frameLayout(recordCount: number, bodyBytes: number): FrameLayout {
   const bodyOffset = FRAME_HEADER_BYTES + recordCount * TOC_ENTRY_BYTES;
   const trailerOffset = roundUpToWalBlock(bodyOffset + bodyBytes);
   return { bodyOffset, trailerOffset, totalBytes: trailerOffset + roundUpToWalBlock(bodyOffset) };
 }
 
+/** Rounds a size up to a multiple of `WAL_BLOCK_BYTES`. */
 export function roundUpToWalBlock(bytes: number): number {
   return Math.ceil(bytes / WAL_BLOCK_BYTES) * WAL_BLOCK_BYTES;
 }
@@ -200,7 +211,8 @@ export function startsWithFrame(
   crc32: Crc32,
 ): boolean {
   const view = viewOf(bytes);
-  // The seed of the checksum needs the generation, which is not verified yet. Its upper half is always 0.
+  // The checksum's seed depends on the segment's generation, so the generation must be read from the header before the
+  // header is verified. It is a u64 at offset 32, whose upper half is always 0.
   if (bytes.length < FRAME_HEADER_BYTES || view.getUint32(4, true) !== MAGIC || view.getUint32(36, true) > 0)
     return false;
   const seed = segmentSeed(crc32, owner.dataSetId, owner.id, view.getUint32(32, true));
@@ -310,6 +322,7 @@ export class FrameParser {
   }
 }
 
+/** Returns a `DataView` of exactly these bytes, without copying them. */
 export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

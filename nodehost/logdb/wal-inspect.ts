@@ -21,6 +21,7 @@ import {
 import { WalScanner } from "./wal-scan.js";
 import { decodeSegmentList, describeSegment, SEGMENTS_ROW, segmentFileName } from "./wal-segments.js";
 
+/** The options of `inspectWal`: where the log is, and how to read it. */
 export interface InspectOptions {
   readonly files: Files;
   readonly walDir: string;
@@ -30,6 +31,7 @@ export interface InspectOptions {
   readonly checkpointStore: CheckpointStoreFactory;
 }
 
+/** What `inspectWal` has found out about one segment file of the log. */
 export interface InspectedSegment {
   readonly fileName: string;
   readonly id: number;
@@ -44,6 +46,7 @@ export interface InspectedSegment {
   readonly liveBlocks: number;
 }
 
+/** What `inspectWal` has found in the log of a stopped host. */
 export interface InspectedLog {
   readonly formatVersion: number;
   readonly dataSetId: string;

@@ -3,8 +3,8 @@
  * the others wait in order.
  *
  * Invariants: the state in memory changes only after the frame is durable. A failed or overdue write stops the log
- * permanently (`#fail`), because a successful retry would prove nothing. A full disk is detected when a new segment is
- * created, before anything of the append is written.
+ * permanently (`#fail`), because a successful retry would not prove that the data is durable. A full disk is detected
+ * when a new segment is created, before anything of the append is written.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -22,11 +22,13 @@ import type { WalRange } from "./wal-replica.js";
 import { encodeNumberRow, MIN_DURABLE_SEQUENCE_ROW, removedReplicaRowKey } from "./wal-rows.js";
 import { WalWriter, type WriterStart } from "./wal-writer.js";
 
+/** The metrics of the write-ahead log. */
 export interface WalMetrics extends LogDbMetrics {
   /** Bytes that were written again to free old segments; part of bytesWritten. */
   readonly relocatedBytes: number;
 }
 
+/** A `LogDb` on a write-ahead log, which can also report and reduce its disk usage. */
 export interface WalLogDb extends LogDb, Required<CanShrink> {
   room(): LogSpaceState;
   use(): LogDiskUsage;
@@ -37,7 +39,10 @@ export interface WalLogDb extends LogDb, Required<CanShrink> {
 export interface WalStart extends WriterStart {
   readonly recovery: Recovery;
   readonly replicas: Replicas;
-  /** Removals that are recorded only in frames so far, and not yet in the checkpoint store. */
+  /**
+   * Removed replicas whose removal is so far recorded only in frames (the log's writes), and not yet in the checkpoint
+   * store.
+   */
   readonly removedNow: readonly ReplicaKey[];
   readonly store: CheckpointStore;
   readonly sealAfterMs: number;
@@ -61,6 +66,7 @@ interface Job {
   readonly shortBytes: number | undefined;
 }
 
+/** The implementation of `WalLogDb`. It queues appends, and writes each of them durably as one frame. */
 export class WalLog implements WalLogDb {
   readonly #start: WalStart;
   readonly #env: Env;
@@ -348,9 +354,9 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Releases the oldest segments that have no live entries. Must be called between two jobs of the queue. During a job,
-   * the current segment may be new and its checkpoint frame not yet durable, so that the old segments hold the only
-   * checkpoint.
+   * Releases the oldest segments that have no live entries. Must be called between two jobs of the queue. Each segment
+   * begins with a checkpoint frame, which has the state of all replicas. During a job, the current segment may be new
+   * and that frame not yet durable. The old segments then hold the only checkpoint.
    */
   #retire(): void {
     const { segments } = this.#start;
@@ -379,8 +385,8 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Returns the checkpoint store rows for facts that so far only frames record: the removed replicas and the last
-   * durable sequence. These rows must be durable before old frames are released.
+   * Returns rows for the checkpoint store with the removed replicas and the last durable sequence. So far, these facts
+   * are recorded only in the log's frames. These rows must be durable before old frames are released.
    */
   #takeRows(): { key: string; value: Uint8Array }[] {
     const value = encodeNumberRow(this.#writer.sequence);

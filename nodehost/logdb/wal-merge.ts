@@ -19,7 +19,7 @@ import {
 } from "./wal-record.js";
 import { type RemovedSet, ReplicaTable, type Segment, WalReplica } from "./wal-replica.js";
 
-/** A frame with valid checksums. */
+/** A frame (one write of the log) with valid checksums. */
 export interface GoodFrame {
   readonly kind: FrameKind;
   readonly sequence: number;
@@ -30,7 +30,7 @@ export interface GoodFrame {
   readonly toc: readonly TocEntry[];
 }
 
-/** Frames that were durable once and cannot be read. */
+/** Frames (writes of the log) that were durable once and cannot be read. */
 export interface LostFrames {
   readonly what: string;
   /** The tables of contents of the lost frames, as far as they are still readable. */
@@ -44,6 +44,7 @@ interface Doubt {
   unproven: string | undefined;
 }
 
+/** Rebuilds the state of all replicas from the log's frames during recovery, and decides which replicas are damaged. */
 export class WalReplay {
   readonly table = new ReplicaTable();
   /** Removed replicas, from the checkpoint store and from the frames. */
@@ -196,7 +197,8 @@ export class WalReplay {
     }
     for (const replica of [...this.table.values()]) {
       if (listed.has(replica)) continue;
-      // A replica leaves the log only by removal, so a lost frame must have removed it.
+      // The checkpoint does not list this replica. A replica leaves the log only by removal, so if its records are in
+      // doubt, a lost frame must have removed it.
       if (this.#doubts.get(replica) !== undefined) this.#remove(replica);
       else this.#doubt(replica).broken = `the checkpoint in frame ${frame.sequence} does not know it`;
     }

@@ -41,6 +41,7 @@ import { IoDeadlineWatchdog } from "./wal-watch.js";
 const MIB = 1024 * 1024;
 const PROGRESS_MS = 1_000;
 
+/** The options of `openWalLogDb`: the log's directories, its dependencies and its tuning. */
 export interface WalLogDbOptions {
   readonly files: Files;
   /** Directory of the segments; may be on another disk than `dataDir`. */
@@ -187,8 +188,8 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   merge.finish();
   await syncRecoveredLog(opening, found);
   const incomplete = merge.incomplete ?? textOf(rows.get(INCOMPLETE_ROW));
-  // Commit this row before a new segment begins. The segment's checkpoint frame claims to list all replicas, so without
-  // the row the next start would wrongly consider the log complete.
+  // This row records that the log has lost data. Commit it before a new segment begins. The segment's checkpoint frame
+  // claims to list all replicas, so without the row the next start would wrongly consider the log complete.
   if (incomplete !== undefined && !rows.has(INCOMPLETE_ROW)) {
     await segments.commit([{ key: INCOMPLETE_ROW, value: new TextEncoder().encode(incomplete) }]);
   }
@@ -229,8 +230,8 @@ class Progress {
 }
 
 /**
- * Makes everything that recovery has read durable. Also clears the headers of a torn frame, so that no later scan finds
- * it.
+ * Makes everything that recovery has read durable. Also clears the headers of a torn frame (a write that a crash has
+ * interrupted), so that no later scan finds it.
  */
 async function syncRecoveredLog(opening: Opening, found: ScanResult): Promise<void> {
   const { watch, segments } = opening;

@@ -44,6 +44,7 @@ export interface EncodedUpdate {
   readonly bytes: number;
 }
 
+/** Prepares an update for `writeUpdate`: encodes its bootstrap record and snapshot record, and computes its size. */
 export function encodeUpdate(update: LogUpdate, compactTerm: Term): EncodedUpdate {
   const bootstrap = update.bootstrap === undefined ? EMPTY : encodeBootstrap(update.bootstrap);
   const snapshot = update.snapshot === undefined ? EMPTY : encodeSnapshot(update.snapshot.meta);
@@ -106,6 +107,7 @@ export interface RecordBlock {
   readonly bytes: Uint8Array;
 }
 
+/** Returns the size of the record that `writeRelocated` writes for these blocks. */
 export function relocatedBytes(blocks: readonly RecordBlock[]): number {
   let bytes = RECORD_FIXED_BYTES;
   for (const block of blocks) bytes += RECORD_BLOCK_BYTES + block.bytes.length;
@@ -139,6 +141,7 @@ export interface StoredBlock {
   readonly length: number;
 }
 
+/** The changes of one replica, as recovery reads them from a record of the log. */
 export interface DecodedUpdate {
   readonly bootstrap: Uint8Array | undefined;
   readonly snapshot: Uint8Array | undefined;
@@ -206,10 +209,12 @@ export interface CheckpointRow {
   readonly fence: FenceReason | undefined;
 }
 
+/** Returns the number of bytes that `writeCheckpointRow` writes for this row. */
 export function checkpointRowBytes(row: CheckpointRow): number {
   return 56 + row.bootstrap.length + row.snapshot.length + 8 + damageBytes(row).length;
 }
 
+/** Writes the state of one replica into a checkpoint frame. */
 export function writeCheckpointRow(frame: FrameBuilder, row: CheckpointRow): void {
   const damage = damageBytes(row);
   frame.u32((row.damage === undefined ? 0 : Flag.Damage) | fenceFlag(row.fence));
@@ -279,6 +284,7 @@ export function decodeBootstrap(bytes: Uint8Array): BootstrapRecord {
   return { join, kind, app, initial, config };
 }
 
+/** Encodes the description of a snapshot, not its data, for a record of the log. */
 export function encodeSnapshot(meta: SnapshotMeta): Uint8Array {
   const w = new ByteWriter(256);
   writeSnapshotMeta(w, meta);

@@ -2,8 +2,8 @@
  * Moves live blocks (those whose entries are still in a replica's log) out of the oldest segment, so that its file can
  * be reused. This starts when there are too many segments. By then the engine has asked the replicas with entries in
  * that segment to take snapshots, so the remaining blocks belong to busy, stopped or idle replicas. The blocks are
- * appended to the log itself. A second store would need its own ordering and recovery, and an idle block costs only one
- * write per cycle through the log.
+ * appended to the log itself. A second store for them would need its own ordering and recovery. Appending is also
+ * cheap: an idle block is written again only once each time the log cycles through its segments.
  *
  * Moving must free space, or a log full of live blocks would rewrite itself forever. So the oldest segments must
  * contain enough dropped entries, and the bytes moved are limited by the bytes written. A segment may also be moved
@@ -30,9 +30,15 @@ import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /** Moves are not rate-limited if the log exceeds the threshold (`above`) by more than this many segments. */
 const HURRY_SEGMENTS = 2;
-/** A segment counts as shrinking if it has lost at least this fraction of its live bytes since the last check. */
+/**
+ * A segment counts as shrinking if it has lost at least this fraction of its live bytes (blocks whose entries are still
+ * in a replica's log) since the last check.
+ */
 const PROGRESS_PART = 1 / 16;
-/** If the log is far too long, the oldest segment is moved without delay once at most this fraction of it is live. */
+/**
+ * If the log is far too long, the blocks of the oldest segment are moved without delay once at most this fraction of
+ * the segment is live (still needed).
+ */
 const REST_PART = 1 / 8;
 /** Blocks are moved only if that frees at least this fraction of their segments. */
 const GAIN_PART = 1 / 5;
@@ -41,6 +47,7 @@ const HURRY_GAIN_PART = 1 / 4;
 /** How long to wait before retrying after the disk was full. */
 const RETRY_MS = 1_000;
 
+/** What a `Relocator` needs from the log, and its settings. */
 export interface RelocatorPorts {
   readonly env: Env;
   readonly table: ReplicaTable;
@@ -71,12 +78,16 @@ interface MovedBlock extends RecordBlock {
   readonly range: WalRange;
 }
 
+/** Moves the blocks that are still needed out of the log's oldest segment, so that its file can be reused. */
 export class Relocator {
   readonly #ports: RelocatorPorts;
   #running: Promise<void> | undefined;
   #stopped = false;
   #wake: () => void = () => undefined;
-  /** Damaged blocks, which cannot be moved, and segments that contain nothing else. They are not tried again. */
+  /**
+   * Damaged blocks, which cannot be moved, and in `#pinned` the segments that have only such blocks left. Neither is
+   * tried again.
+   */
   readonly #damagedRanges = new WeakSet<WalRange>();
   readonly #pinned = new WeakSet<Segment>();
   #bytesMoved = 0;
@@ -154,7 +165,7 @@ export class Relocator {
     if (this.#isHurried && oldest.liveBytes <= oldest.length * REST_PART) return true;
     const quietMs = env.now() - (this.#seen.get(oldest)?.atMs ?? env.now());
     if (quietMs >= delayMs) return true;
-    // Check again later by timer, because no append may come until there is space.
+    // Check again later by timer. An append would trigger a check too, but appends may be waiting for the space.
     this.#later ??= env.timers.after(delayMs - quietMs, () => {
       this.#later = undefined;
       this.check();
@@ -274,9 +285,10 @@ export class Relocator {
 }
 
 /**
- * Returns the bytes of a segment that become free if its live blocks are moved. Moving also saves the padding of
- * frames, except if the segment mostly contains blocks that were already moved and so are densely packed. Then only
- * dropped entries count.
+ * Returns the bytes of a segment that become free if its live blocks (those still in a replica's log) are moved.
+ * Normally that is all the rest of the segment, including the padding of its frames. But if the segment mostly contains
+ * blocks that were already moved, they are densely packed, and moving saves no padding. Then only dropped entries
+ * count.
  */
 export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: Segment): number {
   const isPacked = movedBytes * 2 >= length;

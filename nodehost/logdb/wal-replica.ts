@@ -22,8 +22,8 @@ export interface Segment extends SegmentIdentity {
   /** undefined if the file is missing, which recovery reports. */
   readonly handle: FileHandle | undefined;
   /**
-   * Number of ranges with live entries in the segment. The segment may be released when this is 0 and all older
-   * segments are released.
+   * Number of ranges (stored blocks) in the segment that have live entries, which are those still in a replica's log.
+   * The segment may be released when this is 0 and all older segments are released.
    */
   liveRanges: number;
   /** Total size of the blocks with live entries. */
@@ -35,6 +35,7 @@ export interface Segment extends SegmentIdentity {
   damaged: boolean;
 }
 
+/** One stored block of a replica's entries, with its position in a segment file. */
 export interface WalRange extends LogRange {
   readonly segment: Segment;
   /** Position of the block's bytes in the segment. */
@@ -52,6 +53,7 @@ const NO_BOOTSTRAP: BootstrapRecord = {
   config: "",
 };
 
+/** The state that the write-ahead log keeps in memory for one replica, including the positions of its blocks. */
 export class WalReplica implements ReplicaKey {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -175,6 +177,7 @@ export class ReplicaTable {
   }
 }
 
+/** The set of replicas whose data was removed from the log. */
 export class RemovedSet {
   readonly #keys = new Map<string, ReplicaKey>();
 
@@ -191,6 +194,7 @@ export class RemovedSet {
   }
 }
 
+/** Formats a replica's ids as "shard/replica", for use as the key of a Map. */
 export function keyText(key: ReplicaKey): string {
   return `${key.shardId}/${key.replicaId}`;
 }

@@ -4,15 +4,18 @@ import { OpError } from "../../shared/errors.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 
+/** Key of the row that stores the log's format version and the id of its data set. */
 export const FORMAT_ROW = "format";
 /**
  * Key of the row that stores the log's floor: a sequence that was durable when the row was written. If the log ends
  * below that sequence, its tail is lost.
  */
 export const MIN_DURABLE_SEQUENCE_ROW = "floor";
+/** Key of the row that exists if the log has lost records of unknown replicas. Its value says what is lost. */
 export const INCOMPLETE_ROW = "incomplete";
 const REMOVED_PREFIX = "removed/";
 
+/** Returns the key of the row that marks this replica as removed. */
 export function removedReplicaRowKey(key: ReplicaKey): string {
   return `${REMOVED_PREFIX}${key.shardId}/${key.replicaId}`;
 }
@@ -24,6 +27,7 @@ export function parseRemovedReplicaRowKey(row: string): ReplicaKey | undefined {
   return { shardId: Number(shard), replicaId: Number(replica) };
 }
 
+/** Encodes the value of a row that holds one number. */
 export function encodeNumberRow(value: number): Uint8Array {
   return new ByteWriter(8).u64(value).finish();
 }
@@ -39,6 +43,7 @@ export function readNumberRow(bytes: Uint8Array): number {
 /** Version of the log in the format row; frame headers have a version of their own. */
 const LOG_FORMAT_VERSION = 2;
 
+/** Encodes the value of `FORMAT_ROW`. */
 export function encodeFormatRow(dataSetId: DataSetId): Uint8Array {
   return new ByteWriter(64).u32(LOG_FORMAT_VERSION).text(dataSetId).finish();
 }

@@ -1,6 +1,6 @@
 /**
  * Finds the frames of the WAL in order, distinguishes a torn write at the end from lost data, and passes the frames to
- * Merge.
+ * `WalReplay`.
  *
  * Only one write is in flight at a time. So after the last good frame at most the next one, with sequence N, can be
  * torn. Any trace of a later sequence proves that frame N was durable: then it is lost, not torn. A listed segment that
@@ -28,16 +28,18 @@ export interface ScanResult {
   readonly current: Segment | undefined;
   /** End of the last good frame in `current`. */
   readonly offset: number;
-  /** The last good frame, which must be rewritten in place. */
+  /** The last good frame. Recovery must rewrite it in place, to make sure that it is durable. */
   readonly lastFrame: LastFrame | undefined;
   /**
-   * Headers of a torn frame. They must be overwritten with zeros, or a later scan could mistake them for another frame.
+   * Positions of the headers of a torn frame, which is a write that a crash has interrupted. They must be overwritten
+   * with zeros, or a later scan could mistake them for another frame.
    */
   readonly remains: readonly { readonly segment: Segment; readonly at: number }[];
   /** True if durable data is lost. */
   readonly corrupt: boolean;
 }
 
+/** The last good frame (write of the log) that a scan has found. `at` is its offset in its segment. */
 export interface LastFrame {
   readonly at: number;
   readonly kind: FrameKind;
@@ -58,6 +60,7 @@ interface Gap {
   remains: { readonly segment: Segment; readonly at: number }[];
 }
 
+/** Finds the frames in the log's segments during recovery, and distinguishes a torn last write from lost data. */
 export class WalScanner {
   readonly #merge: WalReplay;
   readonly #crc32: Crc32;
@@ -159,8 +162,8 @@ export class WalScanner {
   }
 
   /**
-   * Call it when a good frame with this sequence is found. Every frame between it and the previous good frame was then
-   * durable once, and is reported as lost.
+   * Call it when a good frame with this sequence is found. Frames are written one at a time, so every frame between it
+   * and the previous good frame was durable once, and is reported as lost.
    */
   #closeGap(sequence: number, where: string): void {
     const gap = this.#gap ?? (sequence === this.#last + 1 ? undefined : this.#openGap(`frames before ${where}`));

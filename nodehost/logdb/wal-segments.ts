@@ -35,6 +35,7 @@ const ZERO_STEP_BYTES_MIN = 1024 * 1024;
 const ZERO_STEP_BYTES_MAX = 32 * 1024 * 1024;
 const ZERO_SPEED_FACTOR = 2;
 
+/** Key of the checkpoint store's row that holds the `SegmentList`. */
 export const SEGMENTS_ROW = "segments";
 /**
  * Maximum number of spare files that are kept for reuse. It equals the most segments that a busy log frees at once when
@@ -54,26 +55,31 @@ export interface SegmentRecord {
   readonly length: number;
 }
 
+/** The durable list of the log's segment files: those in use, oldest first, and the spare ones. */
 export interface SegmentList {
   readonly used: readonly SegmentRecord[];
   /** Zero-filled files that can be reused under a new id. */
   readonly spares: readonly SegmentRecord[];
 }
 
+/** Returns the file name of the log segment with this id. */
 export function segmentFileName(id: number): string {
   return `${FILE_PREFIX}${String(id).padStart(10, "0")}${FILE_SUFFIX}`;
 }
 
+/** True if the file name has the prefix of the log's segment files. */
 export function isSegmentFileName(name: string): boolean {
   return name.startsWith(FILE_PREFIX);
 }
 
+/** The lengths of new segment files of the log. */
 export interface SegmentSizes {
   /** Length of the first segment. Each next one is twice as long, up to `maxBytes`. */
   readonly firstBytes: number;
   readonly maxBytes: number;
 }
 
+/** The dependencies and settings of a `SegmentSet`. */
 export interface SegmentOptions {
   readonly files: Files;
   readonly walDir: string;
@@ -84,6 +90,7 @@ export interface SegmentOptions {
   readonly sizes: SegmentSizes;
 }
 
+/** Creates, reuses and removes the segment files of the write-ahead log, and keeps their durable list. */
 export class SegmentSet {
   readonly #options: SegmentOptions;
   /** The segments in the durable list, oldest first. */
@@ -268,8 +275,9 @@ export class SegmentSet {
   }
 
   /**
-   * Renames a spare file for use as a new segment. A crash before the segment list is updated leaves a listed spare
-   * without a file, and an unlisted file. Recovery drops both.
+   * Renames a spare file for use as a new segment. After a crash before the segment list is updated, the list still has
+   * the old name, whose file is gone, and lacks the new name. Recovery drops both the stale list item and the unlisted
+   * file.
    */
   async #reuse(spare: SegmentRecord, record: SegmentRecord): Promise<SegmentRecord> {
     const { files, walDir, watch } = this.#options;
@@ -372,10 +380,10 @@ interface ZeroFill {
 /**
  * Fills a new segment with zeros, so that later durable writes do not change the file's metadata.
  *
- * On a busy host each wait costs one iteration of the event loop, which takes tens of milliseconds, while appends fill
- * the current segment. So the writes of a step run in parallel, and the steps grow with the append rate: zeros are
- * written at least twice as fast as the current segment fills up. Otherwise appends would stall until the next segment
- * is ready.
+ * On a busy host each `await` costs one iteration of the event loop, which takes tens of milliseconds. Meanwhile
+ * appends keep filling the current segment. So the writes of a step run in parallel, and the steps grow with the append
+ * rate: zeros are written at least twice as fast as the current segment fills up. Otherwise appends would stall until
+ * the next segment is ready.
  */
 async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promise<void> {
   let room = roomLeft();

@@ -4,8 +4,8 @@
  *
  * Time during which this process was suspended or got no CPU does not count. Otherwise a paused process would fail a
  * healthy write when it resumes, because Node runs overdue timers before it handles the completed write. So the clock
- * is read several times per deadline, a longer gap between two readings counts as only one interval, and completed
- * writes are handled before the check.
+ * is read at a fixed interval, several times per deadline. A longer gap between two readings counts as only one
+ * interval. Also, completed writes are handled before the check.
  */
 import type { Env } from "../../shared/env/env.js";
 
@@ -15,6 +15,7 @@ const CHECKS_PER_DEADLINE = 10;
 const DEADLINE_SHARE = 1 / 4;
 const GROWTH_MAX = 8;
 
+/** Reports a disk operation of the log that does not settle within the deadline. */
 export class IoDeadlineWatchdog {
   readonly #env: Env;
   readonly #deadlineMs: number;
@@ -91,7 +92,7 @@ export class IoDeadlineWatchdog {
 
   #arm(remainingMs: number): void {
     this.#armed = true;
-    // Round up: a clock with a resolution of 1 ms would not advance within a fraction.
+    // Round up: a clock with a resolution of 1 ms would not advance during a delay of a fraction of a millisecond.
     const delayMs = Math.ceil(Math.min(remainingMs, this.#deadlineMs / CHECKS_PER_DEADLINE));
     this.#env.timers.after(delayMs, () => this.#env.timers.soon(() => this.#check()));
   }

@@ -14,9 +14,12 @@ import type { ReplicaTable, Segment, WalRange } from "./wal-replica.js";
 import type { SegmentSet } from "./wal-segments.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
-/** Space that appends with entries leave free in each segment, so that appends that only free space still fit. */
+/**
+ * Space at the end of each segment that appends with entries may not use. It is reserved for appends without entries,
+ * such as compactions, so that they still fit and can free space.
+ */
 const RESERVE_BYTES_MAX = 256 * 1024;
-/** Space that all appends leave free in a segment, so that a final seal frame (see `seal`) always fits. */
+/** Space that all appends leave free in a segment, so that a final seal (an empty frame; see `seal`) always fits. */
 const SEAL_BYTES = frameLayout(0, 0).totalBytes;
 const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
 /**
@@ -32,6 +35,7 @@ const PREPARE_RETRY_MS = 1000;
 const KEPT_PART = 1 / 4;
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 
+/** The dependencies of a `WalWriter`, and the position in the log at which it continues after recovery. */
 export interface WriterStart {
   readonly env: Env;
   readonly segments: SegmentSet;
@@ -43,6 +47,7 @@ export interface WriterStart {
   readonly spare: Segment | undefined;
 }
 
+/** Writes frames durably to the log's current segment, and continues in a new segment when that one is full. */
 export class WalWriter {
   readonly #env: Env;
   readonly #segments: SegmentSet;
@@ -93,7 +98,7 @@ export class WalWriter {
     return this.#segment;
   }
 
-  /** True if the last frame is a seal (see `seal`), or there is no frame. */
+  /** True if the last frame is a seal (an empty frame; see `seal`), or there is no frame. */
   get sealed(): boolean {
     return this.#sealed;
   }
@@ -222,8 +227,8 @@ export class WalWriter {
 
   /**
    * Schedules a retry after a full disk. It needs a timer: while the disk is full, entries are refused before they
-   * reach the log, so no append would trigger the retry. The timer resets `#prepareAfterMs`, because it may fire
-   * slightly early.
+   * reach the log, so no append would trigger the retry. The timer may fire slightly before `#prepareAfterMs`, so it
+   * resets that time. Otherwise `prepareAhead` would skip the retry.
    */
   #tryLater(): void {
     this.#noNext = true;

@@ -25,6 +25,7 @@ interface Connection {
   readonly shards: ShardClient;
 }
 
+/** The client with which a host calls objects in any shard of its deployment. It connects on first use. */
 export class HostPeers implements ObjectPeers {
   readonly #host: OwnHost;
   readonly #closed = new AbortController();

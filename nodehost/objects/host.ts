@@ -84,7 +84,7 @@ export function envOf({ options: { env, logger } }: ObjectHost): Env {
 }
 
 function openNote(dataDir: string, { random }: Env): CrashMarker {
-  // Version 0.2 listed the methods that hung in this file.
+  // Remove a leftover file, in which version 0.2 listed the methods that had hung.
   rmSync(join(dataDir, "hung-commands"), { force: true });
   return new CrashMarker(join(dataDir, "running-task"), random.int(2 ** 32));
 }
@@ -305,8 +305,8 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
-    // Treat every call as remote: every caller of an object, including this host's gateway, can fail over to another
-    // replica.
+    // Treat every call like that of a remote client, because every caller of an object, including this host's gateway,
+    // can fail over to another replica.
     const isRemote = true;
     const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");

@@ -14,6 +14,7 @@ export interface StateMachineFactories {
   onDisk(replicaId: number, directory: string): Promise<OnDiskStateMachine>;
 }
 
+/** Returns the functions that create the state machines of an object app, in memory or on disk. */
 export function createStateMachineFactories(
   definitions: ReadonlyMap<string, ObjectDefinition>,
   cacheBytes: number,

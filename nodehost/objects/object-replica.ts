@@ -73,6 +73,7 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   return { election, crashGuard, counters, gauge, splitCalls, admission, reads, calls, ...ofTasks };
 }
 
+/** The object runtime of one replica: the components that serve its calls and run its tasks. */
 export class ObjectReplica {
   readonly shardId: ShardId;
   readonly calls: Calls;
@@ -183,7 +184,10 @@ export class ObjectReplica {
     return new Map(all.map((definition) => [definition.name, new Set(publicNames(definition))]));
   }
 
-  /** Withdraws this replica's announced type versions before a planned stop. See `RunnerElection.withdraw`. */
+  /**
+   * Before a planned stop, withdraws this replica's announcement of the object type versions that its code has. See
+   * `RunnerElection.withdraw`.
+   */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     return this.#parts.election.withdraw(effects);
   }

@@ -71,8 +71,9 @@ export class LogPins {
   }
 
   /**
-   * Forgets the receivers that have caught up: within one election timeout, they received all entries that the log had
-   * at the start of that time (Raft thesis, 4.2.1). Call it as the log grows.
+   * Forgets the receivers that have caught up. Progress is measured in rounds: a round ends when the receiver has all
+   * entries that the log had at the start of the round. A receiver has caught up if a round took at most one election
+   * timeout (Raft thesis, 4.2.1). Call it as the log grows.
    */
   review(): void {
     if (this.#pins.size === 0) return;

@@ -20,8 +20,8 @@ import { isBusy } from "../common/send-slots.js";
 import { LogPins } from "./log-pins.js";
 
 /**
- * The longest pause before sending again to a receiver that had no disk space, in election timeouts. The pause also
- * delays the receiver's recovery.
+ * The longest pause before sending again to a receiver that had no disk space, in election timeouts. The pause is
+ * limited because it also delays the receiver's recovery.
  */
 const NO_ROOM_TIMEOUTS_MAX = 8;
 
@@ -60,12 +60,14 @@ function nothingOf(newest: SnapshotMeta): Source {
 
 async function* noChunks(): AsyncGenerator<Uint8Array> {}
 
+/** What a `SnapshotOutbox` gets from its owner: a signal that aborts its transfers, and a callback for damage. */
 export interface OutboxHooks {
   readonly signal: AbortSignal;
   /** Called if the snapshot file is damaged. */
   readonly damaged: (meta: SnapshotMeta, why: string) => void;
 }
 
+/** Sends the snapshots of one replica to the members that need them, with at most one transfer per receiver. */
 export class SnapshotOutbox {
   readonly pins: LogPins;
   readonly #replica: SnapshottingReplica;

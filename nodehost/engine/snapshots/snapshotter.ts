@@ -28,6 +28,7 @@ export interface SnapshotOptions {
   readonly dropsOlder?: boolean;
 }
 
+/** Creates, records, removes and sends the snapshots of one replica, and compacts its log. */
 export class Snapshotter {
   readonly #replica: SnapshottingReplica;
   readonly #ports: ReplicaPorts;
@@ -47,8 +48,9 @@ export class Snapshotter {
   /** The value of `#replayBytes` at which `#isLogLong` next compares the size of the log with the size of the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
-   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). A reader's lag is a number
-   * of entries, so snapshots and compaction then ignore the log's size in bytes.
+   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). How far such a reader may
+   * lag is a number of entries. So once this is set, snapshots and compaction go by entries alone, and ignore the log's
+   * size in bytes.
    */
   hasLogReader = false;
   /** Index of the last snapshot from a leader that was refused because the disk had no space for it. */
@@ -94,8 +96,8 @@ export class Snapshotter {
   applied(index: Index): void {
     if (this.#replica.rsm.onDisk) this.#syncTimer ??= this.#syncLater();
     this.#outbox?.pins.review();
-    // Take no snapshot while one is being sent. A new snapshot could free no entries, and a second new snapshot would
-    // remove the file that is being sent.
+    // Take no snapshot while one is being sent. A new snapshot could free no entries, because the receiver still needs
+    // them. And a second new snapshot would remove the file that is being sent.
     if (this.#saving || this.#outbox?.pins.isSending === true) return;
     if (index < this.#nextAt && !this.#isLogLong()) return;
     this.#nextAt = this.#schedule(index);
@@ -107,9 +109,9 @@ export class Snapshotter {
   }
 
   /**
-   * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2). An
-   * entry may have many commands or one large command, so `snapshotEntries` does not bound that. If the user has set
-   * `snapshotEntries`, only that setting applies.
+   * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2).
+   * Counting entries, as `snapshotEntries` does, does not bound the replay time, because an entry may have many
+   * commands or one large command. If the user has set `snapshotEntries`, only that setting applies.
    */
   #isLogLong(): boolean {
     const bytes = this.#replayBytes;
@@ -336,8 +338,8 @@ export class Snapshotter {
   }
 
   /**
-   * Number of entries covered by this snapshot that stay in the log. The default is also bounded in bytes, so that a
-   * member that is further behind gets the snapshot, which is cheaper.
+   * Number of entries covered by this snapshot that stay in the log. The default is also bounded in bytes. A member
+   * that is further behind than that gets the snapshot, which is cheaper than replaying the entries.
    */
   #overheadOf(options: SnapshotOptions, entryBytes: number): number {
     const { config } = this.#replica;

@@ -64,9 +64,10 @@ export async function indexOfPayload(payload: Chunks): Promise<number> {
 
 /**
  * Rewrites a shard's snapshot for a restored keyspace, in which the shard starts paused. `shardIds` maps each original
- * shard to its restored counterpart. A message that was delivered but is still in its sender's outbox will be sent
- * again by the restored sender, so the receiver must know the last message number under the sender's new id. Throws
- * MalformedError if the payload is not a snapshot of objects.
+ * shard to its restored counterpart. A shard detects duplicate messages by the last message number of each sending
+ * shard, so these numbers are moved to the senders' new ids. That is needed because a restored sender sends again every
+ * message that was delivered but is still in its outbox. Throws MalformedError if the payload is not a snapshot of
+ * objects.
  */
 export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
   let start: Buffer | undefined = Buffer.alloc(0);
@@ -87,8 +88,8 @@ export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: Read
 }
 
 /**
- * Rewrites the snapshot header for a restored shard. It drops what belongs only to the original: the replicas'
- * announced versions, the backup's hold, and the split state.
+ * Rewrites the snapshot header for a restored shard. It drops what belongs only to the original: the type versions that
+ * its replicas have announced, the backup's hold (state/holds.ts), and the split state.
  */
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
   const head = readHead(r);
@@ -119,7 +120,10 @@ export interface SnapshotInventory {
   readonly hasTimers: boolean;
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
-  /** The provenance (type version and id seed) of each alarm, by type and key. */
+  /**
+   * The provenance of each alarm, by type and key: the type version that set the alarm, and the seed for the ids of the
+   * tasks that the alarm creates.
+   */
   readonly alarmProvenance?: ReadonlyMap<string, Provenance | undefined>;
   /** The collections that have rows, by the prefix of their row keys. */
   readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
@@ -250,7 +254,7 @@ function rowOf([key, text]: SpooledRow, owner: StoredObject): Row {
   return version === owner.version ? row : { ...row, version };
 }
 
-/** All timers, by the incarnation of their object. */
+/** Reads all timers, keyed by their object's incarnation: an id that changes if the object is created again. */
 async function readTimers(
   payload: () => Chunks,
   { dueTimers, hasTimers }: SnapshotInventory,

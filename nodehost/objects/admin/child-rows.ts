@@ -28,11 +28,14 @@ interface Tally {
   readonly versions: Map<number, number>;
 }
 
+/**
+ * Decides which objects and rows of a split's parent shard go to one child shard, and recomputes the child's totals.
+ */
 export class ChildRowFilter {
   readonly #has: (slot: number) => boolean;
   /**
-   * A bit set of the sibling's collection ids and incarnations. Both come from the same counter, so they cannot
-   * collide.
+   * A bit set of the ids that belong to the other child of the split: its collection ids, and its objects' incarnations
+   * (the ids under which their timers are stored). Both kinds of id come from the same counter, so they cannot collide.
    */
   readonly #foreign = new Map<number, number>();
   readonly #types = new Map<string, Tally>();
@@ -120,8 +123,8 @@ export class ChildRowFilter {
     }
     for (const [type, set] of this.#indexSets) {
       const { all, kept } = this.#tallyOf(type);
-      // Scale `filled` by the child's share of the objects. It only shows progress, and the split is independent of key
-      // order.
+      // Scale `filled` by the child's share of the objects. An estimate is enough, because `filled` only shows the
+      // progress of an index build. It is a fair estimate, because the split is independent of key order.
       const indexes = set.indexes.map((index) => ({
         ...index,
         filled: all === 0 ? 0 : Math.floor((index.filled * kept) / all),

@@ -1,8 +1,8 @@
 /**
  * Checks one stored object, row or task against the definitions of a module. No command and no effect runs.
  *
- * Invariant: every failure comes from the function that a host calls at that point. Warnings are for mistakes that a
- * host would not notice.
+ * Invariant: every failure comes from the same function that a host would call for that item. Warnings are for mistakes
+ * that a host would not notice.
  */
 import { isDeepStrictEqual } from "node:util";
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -37,7 +37,7 @@ import { type FindingCause, Findings, type Problem, type StoredItemRef } from ".
 
 /** Identifies the collection, and its object, to which a stored row belongs. */
 export interface StoredCollectionRef extends Pick<StoredItemRef, "type" | "key" | "name"> {
-  /** The version that applies to rows which store none. */
+  /** The type version that is assumed for rows which store no version themselves. */
   readonly baseVersion: number;
 }
 
@@ -65,6 +65,7 @@ const TICK_MS = 2;
 /** Converts a state or row from one version to another. */
 type Convert<Value> = (value: Value, from: number, to: number) => Value;
 
+/** Checks stored objects, rows and tasks against the object definitions of a new release, and collects the findings. */
 export class DataChecks {
   readonly findings = new Findings();
   readonly checked = { objects: 0, rows: 0, work: 0 };
@@ -144,10 +145,12 @@ export class DataChecks {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
       // A `migrate` with one step per version, or one that checks `from`, leaves a value of the current version
-      // unchanged. If this one drops data even then, it ignores the version.
+      // unchanged. So pretend that `old` has the current version. If `migrate` drops data even then, it ignores the
+      // version.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
-      // Ignore the error. A `migrate` that throws corrupts nothing, and the rehearsal of the next version reports it.
+      // Ignore the error. A `migrate` that throws corrupts nothing, and the rehearsal (this check of stored data) of
+      // the next version reports it.
     }
     return value;
   }
@@ -210,8 +213,8 @@ export class DataChecks {
   }
 
   /**
-   * Checks the command that will receive the reply to an ask. The reply does not exist yet, but the ask names its
-   * command.
+   * Checks the command that will receive the reply to an ask (a message that expects a reply). The reply does not exist
+   * yet, but the ask names its command.
    */
   #reply({ asker: { type, key }, label: name }: Ask): void {
     if (this.#methods.get(type)?.named.has(name) !== true)
@@ -219,8 +222,8 @@ export class DataChecks {
   }
 
   /**
-   * Checks a stored effect. Invalid arguments are only a warning, because hosts validate them only in `start`, and
-   * store what the schemas return.
+   * Checks a stored effect. Invalid arguments are only a warning, because hosts do not validate them again when the
+   * effect runs. They validate them only in `start`, and store what the schemas return.
    */
   #effect(place: StoredItemRef, task: EffectTask, definition: ObjectDefinition | undefined): void {
     const { effects = {} } = definition ?? {};
@@ -268,7 +271,7 @@ function drops(old: unknown, next: unknown): boolean {
   return Object.keys(old).some((name) => Object.hasOwn(next, name) && drops(old[name], next[name]));
 }
 
-/** False for empty values, such as the default in `old.name ?? ""`. */
+/** False for empty values, such as the "" that a `migrate` produces with `old.name ?? ""` if the field is missing. */
 function isFilled(value: unknown): boolean {
   if (Array.isArray(value) || isPlain(value)) return Object.keys(value).length > 0;
   return Boolean(value) && Object(value).size !== 0;

@@ -36,8 +36,8 @@ import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from 
 /** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
 export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
 /**
- * An object's "parts" are its collections and its timers. This is the part name of the timers; no collection can have
- * it.
+ * An object's "parts" are its collections and its timers. A collection's part name is its own name. This is the part
+ * name of the timers; no collection can have it.
  */
 const TIMERS = "";
 const SCANNED_KEYS = 256;
@@ -57,6 +57,7 @@ interface Draft {
   readonly timers: Map<string, EncodedTimer | undefined>;
 }
 
+/** Collects one page of a shard's change feed: changed objects, and then objects of the initial listing. */
 export class FeedPage {
   readonly #machine: ShardMachine;
   readonly #request: ChangesRequest;
@@ -75,8 +76,9 @@ export class FeedPage {
   }
 
   /**
-   * Adds as many as fit of the log items that a lagging reader has scanned ahead (its backlog). Returns how many were
-   * delivered, or undefined if that completes the backlog.
+   * Adds items of the reader's backlog, as many as fit. The backlog consists of the change log's items that a lagging
+   * reader has scanned ahead, without their values. Returns how many were delivered, or undefined if that completes the
+   * backlog.
    */
   addBacklog({ items, restOffset, end }: BacklogPart): BacklogAnswer["delivered"] {
     for (const [count, item] of items.entries()) {
@@ -89,8 +91,9 @@ export class FeedPage {
   }
 
   /**
-   * Fills the page from the change log, and then from the initial listing of all objects. The log comes first, so that
-   * it is not trimmed past the reader during a long listing.
+   * Fills the page from the change log, and then from the initial listing of all objects. The log comes first.
+   * Otherwise the reader would fall behind during a long listing, and the log would drop items that the reader still
+   * needs.
    */
   fill(log: Pick<ChangeLog, "itemsFrom">, from: FeedProgress): FeedProgress {
     const { listing } = from;

@@ -43,8 +43,8 @@ export interface FeedSourceShard {
 export interface Position extends FeedProgress, FeedSourceShard {
   readonly logId: number;
   /**
-   * The end of the log when the page was read, and the log's checksum there. The reader may have values from up to that
-   * offset.
+   * The end of the log when the page was read, and the log's checksum there. Pages carry current values, so the reader
+   * may have seen changes up to that offset.
    */
   readonly seen: number;
   readonly checksum: number;
@@ -52,6 +52,7 @@ export interface Position extends FeedProgress, FeedSourceShard {
 
 type Log = Pick<ChangeLog, "id" | "start" | "end" | "sinceMs" | "checksum" | "checksumAt">;
 
+/** Encodes a reader's position in a shard's change feed, as the bytes that its client keeps in the cursor. */
 export function encodePosition(
   log: Log,
   source: FeedSourceShard,

@@ -46,6 +46,7 @@ export async function setChangeLog(wanted: number | true, { replica, application
   return bytesMax;
 }
 
+/** Answers a request for one page of the shard's change feed. */
 export async function readChanges(request: ChangesRequest, { replica }: Request): Promise<ChangesPage<EncodedChange>> {
   const { machine, shardId } = replica;
   const source = { shardId, lineage: replica.lineage(), slots: request.lastSlot - request.firstSlot + 1 };
@@ -71,8 +72,8 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
     };
   }
   await Promise.all(prefetch(replica, backlog?.items ?? wantedItems(logOf(replica), page, from.offset)));
-  // Only the initial listing yields to calls. If a reader of the log yielded too, the log would be trimmed past it
-  // under load.
+  // Only the initial listing of all objects waits so that calls can run first. If a reader of the change log waited
+  // too, it would fall behind under load, and the log would drop items that it still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);
@@ -127,7 +128,7 @@ function oldestUndelivered(
 
 /**
  * Watches the change log: yields the byte 0 while there are no changes after this position, and then 1. It requires no
- * role, because a caller that does not know the log's checksum always gets 1.
+ * role, because it reveals nothing: a caller that does not know the log's checksum always gets 1.
  */
 export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodePosition(position);
@@ -160,8 +161,8 @@ function* wantedItems(log: ChangeLog, page: FeedPage, offset: number): Iterable<
 }
 
 /**
- * Prefetches the page's objects. For a reader that is far behind they are cold, and a read that waits for the disk
- * would stall the host.
+ * Prefetches the page's objects. For a reader that is far behind they are not cached, and a read that waits for the
+ * disk would stall the host.
  */
 function prefetch(replica: ReplicaPort, items: Iterable<ObjectName>): Promise<void>[] {
   const { objects } = replica.machine.data.tables;

@@ -10,7 +10,7 @@ const FINDINGS_MAX = 100;
 const EXAMPLES_MAX = 3;
 const TEXT_CHARS_MAX = 500;
 
-/** The kinds of stored items that a rehearsal checks. */
+/** The kinds of stored items that a rehearsal (rehearsal.ts) checks against a new release. */
 export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
@@ -42,7 +42,9 @@ export interface StoredItemRef {
   readonly item?: RowKey;
 }
 
-/** One failure or warning that a rehearsal has found for one stored item. */
+/**
+ * One failure or warning that a rehearsal (a check of stored data against a new release) has found for one stored item.
+ */
 export interface Problem {
   readonly cause: FindingCause;
   /** Set if the problem would not cause a failure on a host. */
@@ -60,6 +62,7 @@ export interface Finding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
   readonly examples: (Pick<StoredItemRef, "key" | "item"> & Pick<Problem, "error" | "at">)[];
 }
 
+/** Collects the problems that a rehearsal (a check of stored data against a new release) finds, grouped and bounded. */
 export class Findings {
   readonly #findings = new Map<string, Finding>();
   failures = 0;

@@ -74,6 +74,7 @@ interface Request {
   readonly options: CallOptions;
 }
 
+/** Resolves to what an import must know about the shard at its start; undefined if the feature level is too low. */
 export async function readImportState(
   id: ImportId,
   { replica, machine, options }: Request,
@@ -88,6 +89,7 @@ export async function readImportState(
   };
 }
 
+/** Commits the progress of an import to the shard, where `readImportState` finds it. */
 export async function recordImportProgress(
   note: Operations["noteImport"][0],
   { replica, options }: Request,
@@ -128,7 +130,8 @@ export async function checkRecords(page: ImportPage, request: Request): Promise<
 async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
   if (mode !== undefined) await ensureFeatureLevel(replica, options, FEATURES.commandsOf08);
   const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
-  // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
+  // A new shard may not have raised its feature level yet, and would then store a dictionary (an object without a
+  // prototype) as a plain object.
   if (shardSupports(replica.level(), "exactValues") || records.some(hasParts))
     await ensureFeatureLevel(replica, options);
   if (records.some(hasIfRevision)) {
@@ -138,6 +141,7 @@ async function demandLevelFor({ records, mode }: ImportPage, { replica, options 
   }
 }
 
+/** Validates one page of imported records, and writes them to the shard as objects. */
 export async function importRecords(page: ImportPage, request: Request): Promise<ImportPageResult> {
   const { replica, machine, options } = request;
   const { records, replace, mode } = page;
@@ -146,7 +150,7 @@ export async function importRecords(page: ImportPage, request: Request): Promise
   const outcomes = records.map((record) => outcomeOf(request, record, replace));
   const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
   const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
-  // Discard the staged rows of objects that were skipped.
+  // Discard the rows that were uploaded ahead ("staged") for objects that the import has skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
   if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
   return result instanceof Uint8Array ? result : Number(result);
@@ -171,9 +175,9 @@ function ruleOf(
 }
 
 /**
- * Commits one page, and resolves to a `ImportPageResult`. With a call id, the entry also stores an answer, so that a retried
- * page overwrites nothing. A retry that overtakes the first attempt is harmless, because each outcome checks its
- * object's revision.
+ * Commits one page, and resolves to an `ImportPageResult`. With a call id, the entry also stores an answer, so that a
+ * retried page overwrites nothing. A retry that overtakes the first attempt is harmless, because each outcome checks
+ * its object's revision.
  */
 async function importPage(
   outcomes: readonly Outcome[],
@@ -217,8 +221,9 @@ async function importPage(
   }
   if (hasCondition) {
     if (fitting.length === 0) return 0;
-    // Store the answer together with the object, not in a separate marker. If a command changed the object first, a
-    // marker would still tell a retry that the record was written.
+    // Store the answer together with the object, not in the separate `marker` outcome. If a command changed the object
+    // first, only the object's outcome would be rejected, and `marker` would still tell a retry that the record was
+    // written.
     const result = await commitImport(
       encodeEntry(
         timeMs,
@@ -325,9 +330,9 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 }
 
 /**
- * Builds the rows and index values of an imported object, which replace all that it had. A record with a version comes
- * from an export, and an index function may already have failed on it there. So if the function fails, such an object
- * is left out of the index again instead of being rejected.
+ * Builds the rows and index values of an imported object, which replace all that it had. If an index function fails,
+ * the record is normally rejected. The exception is a record with a version: it comes from an export, and the function
+ * may already have failed on it there. Such an object is left out of the index again.
  */
 function dataOf(
   { replica: { machine }, application }: Request,

@@ -21,7 +21,10 @@ import { readSnapshotSections } from "./backup.js";
 import { DataChecks, type StoredCollectionRef } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
-/** The memory budget for the objects that one pass remembers, and the memory of each besides its strings. */
+/**
+ * The memory budget for the objects that one pass over a snapshot remembers as owners of rows and timers. `OWNER_BYTES`
+ * is the memory of each owner besides its strings.
+ */
 const OWNERS_BYTES = 64 * 1024 * 1024;
 const OWNER_BYTES = 200;
 /**
@@ -30,6 +33,7 @@ const OWNER_BYTES = 200;
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 
+/** The result of a `Rehearsal`: how many stored items were checked against the new code, and what was found. */
 export interface RehearsalReport {
   /** `work` counts alarms, timers, messages, replies, effects and their results. */
   readonly checked: Readonly<DataChecks["checked"]>;
@@ -43,6 +47,7 @@ export interface RehearsalReport {
   readonly unlisted: number;
 }
 
+/** The clock, progress callback and limits of a `Rehearsal`. */
 export interface RehearsalOptions {
   /** Real time in milliseconds, from any origin. */
   readonly now: () => number;
@@ -84,6 +89,7 @@ class Owners {
   }
 }
 
+/** Checks the stored data in the snapshots of object shards against the code of a new release, without a host. */
 export class Rehearsal {
   readonly #checks: DataChecks;
   readonly #options: RehearsalOptions;

@@ -24,6 +24,7 @@ interface Spooled {
   readonly extents: (readonly [offset: number, length: number])[];
 }
 
+/** Buffers the collection rows of a snapshot until their objects are exported: in memory, then in a temporary file. */
 export class RowSpool {
   readonly #memoryBytes: number;
   readonly #spareDirectory: string | undefined;

@@ -36,7 +36,10 @@ import {
   withVersion,
 } from "../state/stored-object.js";
 
-/** The collections of an object, with the rows of those that fit into one page together. */
+/**
+ * Returns an object's collections for an export. Those that fit into one page together include their rows, and the
+ * others are marked `isLarge`.
+ */
 export function exportedCollections(
   machine: ShardMachine,
   stored: StoredObject,
@@ -56,6 +59,7 @@ export function exportedCollections(
   });
 }
 
+/** Returns the name and the number of rows of each of the object's collections. */
 export function collectionSizesOf(stored: StoredObject | undefined): CollectionSizes {
   return (stored?.refs?.collections ?? []).map(({ name, size }) => [name, size]);
 }
@@ -124,8 +128,8 @@ export async function stageRows(
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), checkWholeNumber(fields["part"], "part")];
-  // The cleanup of abandoned rows measures their age with this same clock, even before the host has synchronized it
-  // with the masters.
+  // This clock will do even before the host has synchronized it with the masters, because the cleanup of abandoned rows
+  // measures their age with the same clock.
   const timeMs = shardTime(replica);
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;

@@ -123,8 +123,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // "control" always passes the gate. The inbox checks for itself, because a shard that is frozen for a split still
-  // accepts its own messages.
+  // The gate (run/gate.ts) never blocks "control". The inbox makes its own check, because a shard that is frozen for a
+  // split still accepts its own messages.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   attempts: { work: "control", run: handleInheritedAttempts },
   status: {
@@ -223,6 +223,7 @@ export function runOnHost(host: OperationHostDeps, { name, args }: ObjectCall): 
   return { value: encodeValue(found.handler.onHost(found.spec.parse(args), host), name), index: 0 };
 }
 
+/** Runs a built-in operation, such as a page of an export, on a replica of an object shard. */
 export async function runOperation(
   parts: OperationReplicaDeps,
   call: ObjectCall,
@@ -277,6 +278,7 @@ function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "
   };
 }
 
+/** Returns the status of an object shard for operators: its counts of objects and tasks, and its failing tasks. */
 export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time">): ObjectShardStatus {
   const { shardId, machine } = shard;
   const { tasks, outbox, announced, written, changeLog: log } = machine;
@@ -326,8 +328,8 @@ function failingOf(task: Task): FailingTask {
 }
 
 /**
- * Prefetches the next objects of an export page, from the second key on. It takes only a few at a time, because large
- * objects end the page early.
+ * Prefetches the next objects of an export page, from the second key on, because `pageOf` must not wait before the
+ * first record. It takes only a few at a time, because large objects end the page early.
  */
 function prefetchNext({ data }: ShardMachine, type: string, keys: readonly string[], at: number) {
   if (at % PREFETCHED_OBJECTS !== 1) return undefined;
@@ -362,7 +364,8 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     if (wait !== undefined) {
       await wait;
       replica.checkReadable();
-      // If a split has begun, end the page. The request for the next page goes through the gate again.
+      // If a split has begun, end the page. The gate (run/gate.ts) then delays or refuses the request for the next
+      // page.
       if (!mayRun("shardOperation", machine)) break;
     }
     const stored = machine.find(type, key);
@@ -391,8 +394,8 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     };
     records.push(record);
     bytes += state.length + key.length + sizeOfRowsAndTimers(record);
-    // End the page after a large collection, because finding out that it is too large for its record can take reading a
-    // whole page of rows.
+    // End the page after a large collection. Its rows are not in the record, but a whole page of them may have been
+    // read just to find out that the collection is too large.
     if (collections.some(({ isLarge }) => isLarge)) bytes += EXPORT_PAGE_LIMITS.bytes;
   }
   return records;

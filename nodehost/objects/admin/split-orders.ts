@@ -19,7 +19,10 @@ interface Request {
   readonly options: CallOptions;
 }
 
-/** Freezes the shard. On a full disk the entry is refused, because there would be no space for the children. */
+/**
+ * Freezes the shard for a split, so that its calls wait. On a full disk the entry is refused, because there would be no
+ * space for the children.
+ */
 export async function freeze({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<FreezeResult> {
   const { machine, shardId } = replica;
   if (splitId > machine.split.splitId) {
@@ -42,8 +45,8 @@ export async function thaw({ splitId }: SplitStepRequest, { replica, options }: 
 }
 
 /**
- * Retires the parent shard of a split. Resolves only if the shard is retired under this split id, because the masters
- * end the split on that answer.
+ * Retires the parent shard of a split, so that its children take over. Resolves only if the shard is retired under this
+ * split id, because the masters end the split on that answer.
  */
 export async function retire(order: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;

@@ -47,9 +47,10 @@ export interface ChildOptions {
 }
 
 /**
- * Converts the snapshot of a split's parent into that of a child. The child starts frozen under the same split id, at
- * the log index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent
- * is sealed under that id, and MalformedError for an invalid snapshot.
+ * Converts the snapshot of a split's parent into that of a child. The parent must be sealed, which means that nothing
+ * changes anymore that a child inherits. The child starts frozen (its calls wait) under the same split id, at the log
+ * index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent is
+ * sealed under that id, and MalformedError for an invalid snapshot.
  */
 export async function* deriveChildSnapshot(payload: Chunks, options: ChildOptions): Chunks {
   const child = new ChildSnapshot(options);

@@ -43,7 +43,7 @@ export async function repairTasks(
   return { tasks: count, objects: keys.length, next: isLast ? undefined : next };
 }
 
-/** The selected effects that were given up, oldest first. */
+/** Returns the selected effects that were given up (have failed permanently), oldest first. */
 export function selectGivenUpEffects(
   shard: Pick<ReplicaPort, "machine" | "time">,
   { type, key, name }: TaskSelection,
@@ -66,7 +66,7 @@ async function forget(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?
  * failed since the request began.
  */
 async function dropRenumbered(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
-  // A plain drop spares the tasks that fail for the first time.
+  // The action "drop" spares tasks with only one failure, because they were not failing yet when the request began.
   const failuresMin = order.action === "drop" ? 2 : 1;
   const lastId = order.from?.lastId ?? 0;
   let count = 0;

@@ -33,16 +33,16 @@ export function timerOfTask(task: Task): Timer | undefined {
 }
 
 /**
- * The time to export for a task. If it waits for a newer version, `dueMs` is only a marker, so this uses the time at
- * which the wait began.
+ * The time to export for a task. If it waits for a newer version of its object type, `dueMs` is only a marker and not a
+ * real time, so this uses the time at which the wait began.
  */
 export function exportedTime(task: Task): number {
   return (awaitsVersion(task) ? readTaskError(task.error).timeMs : undefined) ?? task.dueMs;
 }
 
 /**
- * Encodes a timer. Only with `owner` does it include the version and seed, because clients of 0.3 would write those
- * into files that they then refuse.
+ * Encodes a timer. The timer's type version and id seed are included only if `owner`, its object, is given. They are
+ * optional because clients of version 0.3 would write them into export files, and then refuse those files.
  */
 export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
@@ -53,6 +53,7 @@ export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, ow
 /** The fields of a record that describe its alarm. */
 export type AlarmFields = Pick<EncodedRecord, "wakeAt" | "wakeVersion" | "wakeSeed">;
 
+/** Returns the fields of an exported record that describe its alarm; none if the object has no alarm. */
 export function alarmFields(wakeAt: number | undefined, provenance: Provenance | undefined): AlarmFields {
   if (wakeAt === undefined) return {};
   return { wakeAt, ...(provenance && { wakeVersion: provenance.version, wakeSeed: provenance.seed }) };

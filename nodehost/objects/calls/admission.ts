@@ -20,8 +20,10 @@ import { FollowRead } from "./follow-reads.js";
 import { lazyAuthorizeContext, ObjectAuthorizer } from "./rights.js";
 import { UnknownMethod } from "./rollout.js";
 
+/** The encoded empty list of arguments. */
 export const NO_ARGUMENTS: Uint8Array = encodeValue([], "arguments");
 
+/** A call of an object's command or query, without the id of its shard. */
 export type Call = Omit<MethodCall, "shardId">;
 
 /** A call that has passed the admission checks. `authorize` may still refuse it, depending on the object's state. */
@@ -32,6 +34,7 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
   readonly isDecided: boolean;
 }
 
+/** Checks the calls of one replica before they run: finds the method, checks the limits, and asks `authorize`. */
 export class Admission {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
@@ -97,7 +100,8 @@ export class Admission {
   }
 
   /**
-   * Prepares a read for `follow`. Throws if the caller may not follow the collection, regardless of the object's state.
+   * Prepares a read for `follow`. Throws if the caller is refused for a reason that does not depend on the object's
+   * state.
    */
   admitReader(followed: FollowPageRequest, call: Call): FollowRead {
     const definition = this.definition(followed.type);
@@ -130,7 +134,8 @@ export class Admission {
   confirm({ call, method }: AdmittedCall): void {
     const { machine } = this.#replica;
     const stored = machine.find(call.type, call.key);
-    // In both cases the executor settles the call without calling `authorize`.
+    // If the command has a stored answer, or a newer version wrote the object, the executor settles the call without
+    // calling `authorize`.
     if (this.#wasAnswered(call) || objectVersionBlockReason("command", stored, method.definition) !== undefined) return;
     this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
   }

@@ -4,6 +4,7 @@ import type { OpError } from "../../../shared/errors.js";
 import type { Job, JobLimit } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
+/** The callbacks with which a `BatchJob` runs or rejects its calls. */
 export interface BatchHandler<Call> {
   /**
    * Runs the calls of one time slice. It must exhaust `calls`, an iterator that stops when the slice ends, and return a

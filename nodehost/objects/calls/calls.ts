@@ -60,6 +60,7 @@ interface BatchPart {
 /** `round` counts the runs of a command whose `authorize` uses the state, from 1. */
 type Accepted = AdmittedCall<MethodCall> & { readonly round?: number };
 
+/** The components of a replica that `Calls` uses. */
 export interface CallsDeps {
   readonly admission: Admission;
   readonly election: RunnerElection;
@@ -75,7 +76,7 @@ const lookUpNow: MemoryLimitedQuery = async (find) => find();
 
 /**
  * A batch of one call, which settles a promise. Only such a call may be a shard operation (admin/shard-operations.ts),
- * because its sender's role was checked.
+ * because the role that an operation needs is checked only for single calls.
  */
 class SingleCall implements Batch {
   readonly calls: readonly [ObjectCall];
@@ -119,6 +120,9 @@ class SingleCall implements Batch {
   }
 }
 
+/**
+ * The entry point for the calls of one replica. It admits each call, and passes it on as a command, query or operation.
+ */
 export class Calls {
   readonly #replica: ReplicaPort;
   readonly #parts: CallsDeps;
@@ -220,7 +224,8 @@ export class Calls {
         if (hasWaited === true) this.#replica.checkReadable();
         const call = isInside ? { shardId: sent.shardId, id: sent.id, ...OPERATIONS.inside.parse(sent.args) } : sent;
         const admitted = this.#parts.admission.admit<MethodCall>(call, position, isInside);
-        // A read that waits for the disk on this thread would stall all shards of the host.
+        // Prefetch the object if it is not cached. A read that waits for the disk on this thread would stall all shards
+        // of the host.
         const cold = objects.prefetch(call.type, call.key);
         if (cold !== undefined) this.#runAfter(cold, admitted, batch, options);
         else if (admitted.method.kind === "query") queries = pushOrCreate(queries, admitted);
@@ -274,10 +279,10 @@ export class Calls {
 
   /**
    * For a command whose `authorize` uses the state. The executor calls `authorize` on the state that the command would
-   * get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that its state
-   * was current: an earlier command of the entry may never be committed, and a deposed leader may not know of an
-   * invitation. So a denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs
-   * again.
+   * get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that it was
+   * based on the current state. An earlier command of the entry may never be committed. Or this replica may be a
+   * deposed leader, which does not know of a newer command that has granted the caller access. So a denial reaches the
+   * caller only if a linearizable read confirms it. Otherwise the command runs again.
    */
   #executeGuarded(admitted: Accepted, batch: Batch, arrival: Arrival, options: CallOptions): void {
     const { admission, executor, reads } = this.#parts;

@@ -82,7 +82,8 @@ function rowReader(
 
 /**
  * Returns the key that precedes the last `count` rows with integer keys, which are the rows that `follow` delivers.
- * Only a bounded number of fractional keys is skipped, so a collection with more of them at its end yields fewer rows.
+ * Rows with fractional keys, such as 1.5, are skipped, but only a bounded number of them. So a collection with more of
+ * them at its end yields fewer than `count` rows.
  */
 function keyBeforeLast(
   data: Pick<ShardData, "rowKeys">,
@@ -97,6 +98,7 @@ function keyBeforeLast(
   return Number(keys.at(-1) ?? last + 1) - 1;
 }
 
+/** Reads the next page of a collection's rows for `follow`. */
 export function readFollowPage(
   machine: ShardMachine,
   followed: FollowPageRequest,
@@ -218,7 +220,8 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
 function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
-  // Right after a restart with other code, the runner has not dropped the old values yet.
+  // Ignore a stored index whose code no replica has. Right after a restart with other code, the runner has not dropped
+  // its old values yet.
   const isStale =
     stored !== undefined && shardSupports(machine.level, "indexVersions") && !isIndexInUse(machine, type, stored);
   const index = isStale ? undefined : stored;

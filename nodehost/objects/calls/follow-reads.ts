@@ -35,7 +35,10 @@ export class FollowRead {
   readonly #question: AuthorizeArgs;
   readonly #isFromGateway: boolean;
   readonly #isAdmitted: boolean;
-  /** The tag (`ObjectAuthorizer.tagOf`) of the state on which `authorize` last allowed the caller. */
+  /**
+   * Identifies the state on which `authorize` last allowed the caller (see `ObjectAuthorizer.tagOf`). `authorize` is
+   * not called again while this tag stays the same.
+   */
   #allowedAt: string | undefined;
 
   /** Throws if the request is invalid, or is refused regardless of the state. */

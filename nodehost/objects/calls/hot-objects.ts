@@ -13,11 +13,12 @@ import { objectIdOf } from "../state/task-store.js";
 const PERIOD_MS = 1_000;
 const HOT_MS = 50;
 /**
- * Queries that take less time than this are not counted. That keeps them fast, and bounds the number of objects per
- * period.
+ * Queries that take less time than this are not counted. That spares fast queries the cost of counting, and bounds the
+ * number of objects that are tracked per period.
  */
 export const COUNTED_QUERY_MS_MIN = 0.2;
 
+/** Tracks which objects of a shard are "hot", which means that their queries have recently taken much time. */
 export class HotObjects {
   readonly #spentMs = new Map<string, number>();
   #hot = new Set<string>();

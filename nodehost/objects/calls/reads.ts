@@ -58,6 +58,7 @@ type Values = AsyncIterable<WatchedValue<unknown>>;
  */
 const PAGE_MS = 25;
 
+/** The components of a replica that `Reads` uses. */
 export interface ReadsDeps {
   readonly slices: CallScheduler;
   readonly application: Application;
@@ -67,6 +68,7 @@ export interface ReadsDeps {
   readonly splitCalls: SplitCalls;
 }
 
+/** Serves the reads of one replica's objects: queries, watches, `keys`, `find`, `exists` and `follow`. */
 export class Reads {
   /** The reads that have passed their linearizable read barrier, and wait for a time slice. */
   readonly queue: ShardQueue;
@@ -158,8 +160,8 @@ export class Reads {
 
   /**
    * Returns a predicate for the objects of a type that a listing must skip: those that have expired, or that a newer
-   * version wrote. The latter are skipped only if no replica has their version. Otherwise the client gets the page from
-   * that replica.
+   * version wrote. An object of a newer version is skipped only if no replica has the code of that version. If one has,
+   * the client gets the page from that replica instead.
    */
   leftOut(work: "keys" | "find", type: string): OmitKeyPredicate {
     const { machine } = this.#replica;
@@ -238,8 +240,8 @@ export class Reads {
   }
 
   /**
-   * Watches a query. The query runs again only when its own object has changed, as does an `authorize` that reads the
-   * state.
+   * Watches a query. The query runs again only when its own object has changed. If `authorize` reads the state, it is
+   * called again at the same times.
    */
   watch(query: Uint8Array, { callerOf, needsAuthorize, ...options }: ObjectWatchOptions): Values {
     const { admission, splitCalls } = this.#parts;

@@ -39,10 +39,12 @@ export function lazyAuthorizeContext(state: () => StateContainer): AuthorizeCont
   };
 }
 
+/** Calls the `authorize` function of an object type, with the object's state only if the function uses it. */
 export class ObjectAuthorizer {
   readonly #application: Application;
   /**
-   * The types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper function does.
+   * The types whose `authorize` has read the state although it declares no fourth parameter, through which the state is
+   * passed. A wrapper function with `...args` does that.
    */
   readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();

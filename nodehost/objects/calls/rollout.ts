@@ -34,6 +34,7 @@ export class UnknownMethod extends OpError {
   }
 }
 
+/** How a `RolloutDetector` finds the other hosts, and asks them for their methods. */
 export interface RolloutDetectorOptions {
   readonly env: Pick<Env, "now" | "timers" | "random">;
   /** API addresses of the other hosts. */
@@ -55,6 +56,7 @@ interface Survey {
   readonly names: Map<string, MethodNames>;
 }
 
+/** Finds out whether another host has a method that this host lacks, as during a rolling deployment. */
 export class RolloutDetector {
   readonly #options: RolloutDetectorOptions;
   /** The latest survey of the other hosts' methods, by app. */

@@ -32,6 +32,7 @@ const NEXT_STATE = "";
 type Query = Omit<ObjectCall, "shardId">;
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
+/** Makes the calls of a shard wait while it is being split, and afterwards forwards them to its child shards. */
 export class SplitCalls {
   readonly #replica: ReplicaPort;
   readonly #waits: WaitingCalls;
@@ -48,11 +49,11 @@ export class SplitCalls {
     const state = shardStateOf(machine);
     this.#frozenSinceMs = state === "frozen" ? (this.#frozenSinceMs ?? env.now()) : undefined;
     this.#waits.end(NEXT_STATE);
-    // Do a lookup now, only to connect the host to the shard registry. The registry lists the keyspace of a parent
-    // shard only until the split.
+    // The result of this lookup is not needed: it only makes the host connect to the shard registry. That must happen
+    // now, because the registry lists the keyspace of a parent shard only until the split.
     if (state === "frozen" || state === "retired") peers.shardOf(shardId, "");
-    // Compact now. The last snapshot and the log still contain the objects, and too few entries will follow to trigger
-    // a compaction.
+    // A retired shard has passed its objects to its children, so compact now. The last snapshot and the log still
+    // contain the objects, and too few entries will follow to trigger a compaction.
     if (state === "retired") env.timers.soon(() => this.#replica.compact?.());
   }
 
@@ -74,7 +75,10 @@ export class SplitCalls {
     return options;
   }
 
-  /** Forwards a call to the child shard that owns `key`. This shard must be retired. */
+  /**
+   * Forwards a call to the child shard that owns `key`. This shard must be retired, which means that its split is
+   * finished.
+   */
   async forward(
     call: ObjectCall,
     key: string,
@@ -119,8 +123,9 @@ export class SplitCalls {
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };
-    // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. A watch that needs
-    // schemas has no marked form, so its name must have come from a certificate.
+    // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. So a call that has a
+    // caller gets that prefix where possible. A watch that needs schemas cannot be sent with the prefix, so its
+    // caller's name must have come from a certificate.
     const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: BROWSER_TYPE_PREFIX + type, isFromServer: true } : plain;

@@ -44,10 +44,14 @@ export interface AttemptDeps {
   mark(task: EffectTask): void;
   /** Called when the attempt is blocking the event loop, or has just done so. */
   onBlocks(attempt: Attempt): void;
-  /** Called when the attempt ends. If there is a completion, the effect is over, regardless of the answer. */
+  /**
+   * Called when the attempt ends. `answer` is the result of this attempt. If `completion` is given, the whole effect is
+   * over and is not retried, regardless of the answer.
+   */
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
 }
 
+/** One attempt of an effect: a single call of the application's `run`, with its timeout and abort signal. */
 export class Attempt implements EffectAttemptScope {
   readonly task: EffectTask;
   readonly effect: EffectDefinition;
@@ -65,8 +69,8 @@ export class Attempt implements EffectAttemptScope {
   #reason: Error | undefined;
   #endTrace: ((reason: Error) => void) | undefined;
   /**
-   * Codes of the refusals that `run` received from objects that it called. If `run` lets one escape, that does not mean
-   * that the effect did nothing.
+   * Codes of the refusals that `run` received from objects that it called. If `run` does not catch such a refusal, the
+   * effect may still have done part of its work. So it counts as a failure, and not as the effect's own refusal.
    */
   #foreign: Set<string> | undefined;
 
@@ -256,6 +260,7 @@ export class Attempt implements EffectAttemptScope {
   }
 }
 
+/** An attempt of an effect that has failed. `attempt` is its number, and `answer` describes the failure. */
 export interface FailedAttempt {
   readonly task: EffectTask;
   readonly attempt: number;
@@ -274,7 +279,8 @@ export function reportFailedAttempt(
 
 /**
  * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure for its report. Below
- * feature level 4, the log cannot hold that, so this host remembers the effect instead.
+ * feature level 4, the log cannot hold that failure, so this host remembers the effect instead, and the result is
+ * undefined.
  */
 export function giveUpEffect(
   replica: ReplicaPort,

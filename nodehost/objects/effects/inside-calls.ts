@@ -53,6 +53,7 @@ interface Limit {
   readonly signal: AbortSignal;
 }
 
+/** Sends the calls that effects make with `object(Type, key)`, to the local replica or to another shard. */
 export class EffectObjectCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
@@ -133,8 +134,9 @@ export class EffectObjectCalls {
     if (call.shardId !== shardId) {
       const answer = await peers.call(call, { timeoutMs: leftMs(), signal });
       // Delay the answer while a backup holds this shard (state/holds.ts). The backup may have snapshotted the other
-      // shard before this call, and snapshots this shard during the hold. If the effect ended now, a restore would have
-      // neither the call nor an effect that repeats it.
+      // shard before this call, so that snapshot lacks the call. It snapshots this shard during the hold, so if the
+      // effect ended now, this snapshot would lack the effect. A restore would then have neither the call nor an effect
+      // that repeats it.
       while (this.#isHeld && env.now() < endMs && !signal.aborted) await pause(env.timers, HOLD_POLL_MS, signal);
       return answer;
     }
@@ -142,7 +144,8 @@ export class EffectObjectCalls {
       return await this.#local(call, { timeoutMs: Math.min(leftMs(), LOCAL_MS), signal });
     } catch (error) {
       if (!isOpError(error) || !ELSEWHERE.includes(error.code) || env.now() >= endMs) throw error;
-      // If the first try may have been applied, throw its error, because that of the second try could claim otherwise.
+      // If the first try may have been applied, throw its error, because the second try's error could claim that the
+      // call had no effect.
       return await peers.call(call, { timeoutMs: leftMs(), signal }).catch((second: unknown) => {
         throw error.outcome === "unknown" ? error : second;
       });

@@ -23,11 +23,12 @@ export interface EffectStarter {
   begin(task: EffectTask): void;
 }
 
+/** The effects of one shard that wait for an attempt. It starts the due ones round-robin. */
 export class EffectQueue {
   readonly #later = new TaskHeap<EffectTask>([]);
   /**
-   * The due effects, by type and effect name, then by the object's incarnation. In both maps, the most recently served
-   * comes last.
+   * The due effects, by type and effect name, then by the object's incarnation (an id that changes if the object is
+   * created again). In both maps, the most recently served comes last.
    */
   readonly #due = new Map<string, Map<number, TaskQueue>>();
   #dueCount = 0;

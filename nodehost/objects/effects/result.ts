@@ -76,8 +76,8 @@ class DataCopier {
   readonly #path: unknown[] = [];
   readonly #owners: object[] = [];
   /**
-   * The number of values copied so far. Each takes at least one byte, so this count stops the copy of a value that
-   * references the same parts many times.
+   * The number of values copied so far. Each takes at least one byte, so the copy stops when this count exceeds the
+   * byte limit. That bounds the work for a value that references the same parts many times.
    */
   #parts = 0;
 
@@ -200,8 +200,10 @@ function liveKindOf(value: object): string | undefined {
 }
 
 /**
- * True if the value under this key looks like a service's API client. It takes two signs, because each one alone also
- * matches data: the `client` of an invoice, a record that can `fetch` itself, or a newly issued `token`.
+ * True if the value under this key looks like a service's API client. A private key such as `_client` is enough.
+ * Otherwise two of three signs must be present: a key that ends in "client", a method `request` or `fetch`, and a field
+ * for credentials. Each sign alone also matches data: the `client` of an invoice, a record that can `fetch` itself, or
+ * a newly issued `token`.
  */
 function isClient(key: string, value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
@@ -212,7 +214,10 @@ function isClient(key: string, value: unknown): boolean {
   return signs.filter(Boolean).length >= 2;
 }
 
-/** True for the request, including its headers, that a page of OpenAI's SDK or an error of axios keeps. */
+/**
+ * True if the value looks like the original HTTP request, including its headers. A page of results from OpenAI's SDK
+ * keeps such a request, and so does an error of axios.
+ */
 function isRequest(key: string, value: unknown): boolean {
   return (
     (key === "options" || key === "config") &&

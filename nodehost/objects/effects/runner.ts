@@ -44,14 +44,14 @@ import { EffectQueue, type EffectStarter } from "./queue.js";
 import { StallWatch } from "./stalls.js";
 
 const BEAT_MS = 500;
-/** The host's time may be corrected while the runner waits. */
+/** The longest sleep until the next effect is due. It is short, because the host's time may be corrected meanwhile. */
 const SLEEP_MAX_MS = 1_000;
 /** Maximum size of the reports in one entry. Each report counts as `REPORT_BYTES` plus its completion or error. */
 const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
 /**
- * No effect is taken from the queue while this many reports wait to be committed. The concurrency limits do not bound
- * the reports, because effects that cannot run are reported without being started.
+ * No effect is taken from the queue while this many reports (of how attempts have ended) wait to be committed. The
+ * concurrency limits do not bound the reports, because effects that cannot run are reported without being started.
  */
 const REPORTS_MAX = 4_096;
 const SHORT_ERROR_CHARS = 100;
@@ -72,6 +72,7 @@ interface StoppedAttempt {
   readonly hasBegun: boolean;
 }
 
+/** The components of a replica that an `EffectRunner` uses. */
 export interface EffectRunnerDeps extends Pick<AttemptDeps, "application" | "inside"> {
   readonly slices: CallScheduler;
   readonly election: Pick<RunnerElection, "isRunner">;
@@ -87,6 +88,7 @@ function claimOf({ task, number }: Attempt): Claim {
   return { id: task.id, attempt: number };
 }
 
+/** Runs the effects of one replica: claims each attempt in the shard's log, runs it, and reports how it ended. */
 export class EffectRunner {
   readonly job: BackgroundJob;
   readonly stalls: StallWatch;
@@ -99,24 +101,28 @@ export class EffectRunner {
   readonly #parts: EffectRunnerDeps;
   readonly #host: EffectHost;
   readonly #attemptParts: AttemptDeps;
-  /** This replica's attempts by task id, from their claim until their report is applied. */
+  /**
+   * This replica's attempts by task id. An attempt is kept from the moment that the replica claims it, until the report
+   * of how it ended is applied.
+   */
   readonly #attempts = new Map<number, Attempt>();
   /**
-   * The attempts that occupy a concurrency slot, and in `#slots` their number per object incarnation and effect name.
+   * The attempts that occupy a concurrency slot. `#slots` counts them for each object (identified by its incarnation)
+   * and effect name.
    */
   readonly #holding = new Set<Attempt>();
   readonly #slots = new Map<string, number>();
   #unclaimed: Attempt[] = [];
   readonly #reports: Report[] = [];
   /**
-   * Used only on the runner: `#queue` has the waiting effects, and `#heardMs` the time of the last heartbeat of each
-   * attempt that runs on another replica.
+   * These two fields are used only on the runner. `#queue` has the waiting effects. `#heardMs` has the time of the last
+   * heartbeat of each attempt that runs on another replica.
    */
   #queue: EffectQueue | undefined;
   readonly #heardMs = new Map<number, number>();
   /**
-   * The time at which this replica last renewed its lease. Until that lease ends, no other replica gives up its
-   * attempts.
+   * The time at which this replica last renewed its lease. Until that lease ends, no other replica treats this
+   * replica's attempts as lost.
    */
   #renewedMs = Number.NEGATIVE_INFINITY;
   /** The `concurrency` of the effects that have one, by type and name. */
@@ -197,8 +203,8 @@ export class EffectRunner {
   }
 
   /**
-   * Must be called when the shard was frozen, thawed, retired or resumed. No replica could renew its claims before
-   * that, so all leases start again.
+   * Must be called when a split has frozen, thawed or retired the shard, or when it was resumed after a restore. No
+   * replica could renew its claims on effects before that, so all leases start again.
    */
   onShardState(): void {
     this.#resign();
@@ -235,8 +241,9 @@ export class EffectRunner {
   }
 
   /**
-   * Saves the requeues that could not be committed, for the next start. An unreported result is too large to save, so
-   * its attempt is requeued too. An unreported failure counts as an attempt either way.
+   * Saves the requeues (reports that a planned stop has interrupted an attempt) that could not be committed, so that
+   * the next start sends them. An unreported result is too large to save, so its attempt is requeued too. An unreported
+   * failure is not saved, because it counts as a failed attempt whether or not it is reported.
    */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
@@ -375,8 +382,8 @@ export class EffectRunner {
     const queue = this.#currentQueue();
     this.#endSilentAttempts();
     const now = shardTime(this.#replica);
-    // Start effects only if all waiting reports fit into one entry, because the budget sees piled-up results only once
-    // they are in the log.
+    // Start effects only if all waiting reports fit into one entry, because the memory budget for effects counts
+    // unprocessed results only once they are in the log.
     if (this.#nextReports().length === this.#reports.length) {
       const turns = this.#turns;
       for (const task of this.#parts.called()) {
@@ -406,8 +413,9 @@ export class EffectRunner {
       // Skip this replica's own attempts while it stops. Their claim may be applied before the report that requeues
       // them.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
-      // The masters remove a dead host's replica only long after its lease has ended. So a removed runner was moved on
-      // purpose, and its attempt is requeued.
+      // The masters remove a dead host's replica only long after its lease has ended, when its attempts have already
+      // failed. So if the replica that runs this attempt is removed, it was moved on purpose, and the attempt is
+      // requeued.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
       if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? INHERITED_EXTRA_MS : 0)))
@@ -423,7 +431,8 @@ export class EffectRunner {
   #stop(attempt: Attempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
-    // A failure must not be reported without a claim: another replica may have got this attempt.
+    // Without the feature "requeues", `#stopped` reports a failure. Skip that if the attempt has not begun: its claim
+    // may not be in the log, so another replica may have got this attempt.
     if (hasBegun || shardSupports(level, "requeues"))
       this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
     if (!hasBegun) this.#drop(attempt, STOPS);
@@ -647,8 +656,9 @@ export class EffectRunner {
   }
 
   /**
-   * Names the effect in the crash marker, until the end of this event loop iteration. The marker is then cleared: if
-   * the process is killed while the effect merely waits, the effect must not be suspected of the crash.
+   * Names the effect in the crash marker (a file that tells the next process which task was running), until the end of
+   * this event loop iteration. The marker is then cleared: if the process is killed while the effect merely waits, the
+   * effect must not be suspected of the crash.
    */
   readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);

@@ -15,12 +15,13 @@ import type { Attempt } from "./attempt.js";
 
 const CHECK_MS = 250;
 /**
- * The shortest event loop stall that is reported. A shorter stall cannot make a lease expire, even with the heartbeat
- * interval added.
+ * The shortest event loop stall that is reported. A shorter stall cannot make the lease of a running attempt
+ * (`LEASE_MS`) expire, even with the heartbeat interval added.
  */
 const STALL_MS = 2_000;
 const REMEDY = "move the computation to a worker thread";
 
+/** Detects stalls of the event loop while a shard's effects run, and reports the effect that has blocked it. */
 export class StallWatch {
   /** The longest stall that is not in the log yet. */
   unannounced: Stall | undefined;
@@ -70,8 +71,8 @@ export class StallWatch {
   }
 
   /**
-   * Checks for a stall. Call it before ending or giving up an attempt, because after a stall that may happen before the
-   * timer fires.
+   * Checks for a stall. Call it before ending or giving up an attempt, because after a stall, that code may run before
+   * the periodic timer has noticed the stall.
    */
   check(): void {
     if (this.#timer === undefined) return;
@@ -83,8 +84,8 @@ export class StallWatch {
   }
 
   /**
-   * Extends the lease for a stall that a replica has announced in the log. The entry may be an old one that is
-   * replayed.
+   * Extends the lease of running attempts for a stall that a replica has announced in the log. The entry may be an old
+   * one that is replayed, so the extension lasts only until the entry's `untilMs`.
    */
   onAnnounced({ ms, untilMs }: Stall): void {
     this.#application.effects.lease.grow(ms, untilMs - shardTime(this.#replica), this.#replica.env.now());

@@ -31,6 +31,7 @@ const FOUND_CHARS_MAX = 8 * LIMITS.objectQueryBytesMax;
 /** The id of the event that ends a stream with `untilRemoved`. */
 const REMOVED = "removed";
 
+/** One server-sent event of an HTTP event stream. */
 export interface ServerEvent {
   /** Default: an event of the type "message". */
   readonly name?: string;
@@ -80,6 +81,7 @@ export async function findJson(
   return `[${hits.join(",")}]`;
 }
 
+/** The HTTP client that follows a collection, as `followEvents` sees it. */
 export interface FollowStreamClient {
   /** The header Last-Event-ID, which an EventSource sends when it reconnects. It overrides `after` and `last`. */
   readonly lastId: string | undefined;

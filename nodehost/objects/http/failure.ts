@@ -45,6 +45,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 
 const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere"];
 
+/** Converts an error or a `Refusal` to the status, headers and body of an HTTP response. */
 export function failureOf(thrown: unknown): Failure {
   if (isRefusal(thrown)) {
     const json = valueToJson({ refusal: thrown.code, data: thrown.data });

@@ -39,7 +39,7 @@ export interface ServeObjectsOptions {
   readonly address: string;
   /** Timeout of a call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
-  /** Further names that requests may have as `Host`, such as the public name of a proxy. */
+  /** Further host names that are accepted in the `Host` header of a request, such as the public name of a proxy. */
   readonly hosts?: readonly string[] | undefined;
   /** Origins whose pages may call, such as `https://shop.example`. Their names count as `hosts`, too. */
   readonly origins?: readonly string[] | undefined;
@@ -56,7 +56,10 @@ const IDLE_MS = 620_000;
 const REQUEST_MS = 60_000;
 const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
-/** Answers up to this size are not counted, because the limit of connections bounds their memory. */
+/**
+ * Answers up to this size do not count against `WAITING_MAX.bytes`, because the limit of connections bounds their
+ * memory.
+ */
 const SMALL_BYTES = 4_096;
 const HEADERS = Object.entries({
   "content-type": "application/json",
@@ -152,7 +155,8 @@ class Gateway {
       if (socket.destroyed || response.writableEnded) return;
       if (!isOpError(error) && !isRefusal(error))
         this.#env.logger.error({ error: errorText(error) }, "an HTTP call failed");
-      // The rest of a body is discarded, because many clients read no answer before they have sent it.
+      // Read and discard the rest of the body, because many clients read no answer before they have sent the whole
+      // body.
       request.resume();
       const failure = failureOf(error);
       if (response.headersSent || (watch !== undefined && failure.isTransient)) sendFailure(response, failure.json);

@@ -21,8 +21,8 @@ const FORGET_MS = 5_000;
 /** A timeout is inferred only after this many callers have disconnected, over at least this much time. */
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
 /**
- * How long an inferred timeout is used. It must expire: the callers may have changed, and while it applies, it prevents
- * the disconnects that would confirm it.
+ * How long an inferred timeout is used. It must expire, because the callers may have changed, and that cannot be
+ * observed while it applies: calls then end before their callers would disconnect.
  */
 const LEARNED_MS = 60_000;
 /** The learned timeout is this share of the callers' wait, so that a late rejection still reaches its caller. */
@@ -51,7 +51,10 @@ class SlowShard {
   forgetMs: TimeMs = 0;
   /** The open calls whose callers have hung up. */
   readonly abandoned = new Set<AbortController>();
-  /** Since `#sinceMs`: how long each caller that hung up had waited, and how many others got a slow answer. */
+  /**
+   * How long each caller that hung up since `#sinceMs` had waited. `#patientCallers` counts the callers that waited for
+   * a slow answer in that time.
+   */
   #waitsMs: number[] = [];
   #patientCallers = 0;
   #sinceMs: TimeMs = 0;
@@ -86,6 +89,7 @@ class SlowShard {
   }
 }
 
+/** Infers for each shard how long HTTP callers wait before they disconnect, and uses that as their timeout. */
 export class CallerTimeoutEstimator {
   readonly #now: () => TimeMs;
   readonly #meter: Pick<OverloadMeter, "droppedHttpCalls">;

@@ -2,8 +2,8 @@
  * Bounds the HTTP calls that are in progress on a host.
  *
  * Any object may use all of the ordinary limit, so that a burst to one object succeeds. Beyond that limit there are two
- * reserves of the same size. The first is closed to hot objects, and the second also to hot shards. So an overloaded
- * object or shard cannot keep the calls to the others out.
+ * reserves of the same size. The first is closed to hot objects, which are those with many open calls. The second is
+ * also closed to hot shards. So an overloaded object or shard cannot keep the calls to the others out.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
@@ -11,7 +11,10 @@ import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js
 import type { ShardId } from "../../../shared/types/ids.js";
 import { objectIdOf } from "../state/task-store.js";
 
-/** The ordinary limit of HTTP calls in progress on a host, without the two reserves. */
+/**
+ * The ordinary limit of HTTP calls in progress on a host, without the two reserves of the same size for objects and
+ * shards that have few open calls.
+ */
 export const CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */
 const HOT_OBJECT_CALLS = 64;
@@ -20,6 +23,7 @@ const ARGUMENT_BYTES_MAX = 64 * 1024 * 1024;
 /** Arguments up to this size are always accepted, because the number of calls bounds their memory. */
 const SMALL_BYTES = 4_096;
 
+/** Counts the HTTP calls in progress on a host, and rejects those that exceed the limits. */
 export class OpenCalls {
   readonly #meter: Pick<OverloadMeter, "addRejected">;
   readonly #byShard = new Map<ShardId, number>();

@@ -17,6 +17,7 @@ interface Allowed {
   readonly origins?: readonly string[] | undefined;
 }
 
+/** Checks the `Origin` and `Host` headers of HTTP requests, so that foreign web pages cannot call objects. */
 export class OriginPolicy {
   readonly #origins: readonly string[];
   readonly #names: readonly string[];

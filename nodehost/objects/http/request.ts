@@ -27,6 +27,7 @@ export const METHODS = "GET, HEAD, POST";
 /** An ASCII path without parameters, which needs no splitting. */
 const USUAL_PATH = /^\/[!->@-~]*$/;
 
+/** The call of an object, as parsed from an HTTP request. */
 export interface HttpCall extends Message {
   readonly keyspace: string;
   /** Set if `name` is a collection or an index. */
@@ -123,7 +124,8 @@ function parametersOf(search: string): { readonly inUrl: string; readonly ignore
   const ignored = [...parameters.keys()].filter((name) => name !== "args" && !name.startsWith("_"));
   const [args = "", ...more] = parameters.getAll("args");
   if (more.length > 0) throw invalid("the URL has args more than once, expected one list: args=[1,2]");
-  // URLSearchParams replaces bytes that are not UTF-8 with U+FFFD.
+  // URLSearchParams replaces bytes that are not UTF-8 with U+FFFD. So the URL is invalid if `args` has more of these
+  // characters than the URL encodes explicitly.
   if (args.split("\ufffd").length > search.split(/%ef%bf%bd/i).length) {
     throw invalid("args in the URL is not percent-encoded UTF-8; write a % as %25");
   }

@@ -20,6 +20,7 @@ interface Connection {
   once(event: "close", listener: () => void): void;
 }
 
+/** Limits the HTTP connections on which the server waits for the client, by closing those that have waited longest. */
 export class WaitingConnections {
   readonly #env: Pick<Env, "now" | "logger">;
   readonly #limits: WaitingLimits;

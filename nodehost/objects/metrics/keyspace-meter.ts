@@ -29,6 +29,7 @@ export interface Measured {
   figures(): ObjectShardStats | undefined;
 }
 
+/** The dependencies and settings of a `KeyspaceMeter`. */
 export interface MeterOptions {
   readonly now: () => number;
   readonly replicas: () => Iterable<Measured>;
@@ -94,12 +95,13 @@ const HOT_KEYS_MAX = 50;
 const NAME_CHARS_MAX = 100;
 const NO_PEAK: Peak = { value: 0, shardId: 0 };
 
+/** Adds up the counts of a host's object replicas by keyspace, for its reports and its metrics. */
 export class KeyspaceMeter {
   readonly #options: MeterOptions;
   readonly #totals = new Tables(emptyTimedRuns);
   /**
-   * Each replica's last known keyspace, so that its final runs are still counted after a split has removed it from the
-   * keyspace.
+   * Each replica's last known keyspace, so that the last method runs on it are still counted after a split has removed
+   * it from the keyspace.
    */
   readonly #lastKeyspaces = new WeakMap<Measured, string>();
   #slices: Slice[] = [];

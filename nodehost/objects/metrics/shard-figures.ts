@@ -16,11 +16,14 @@ import type { OutboxSender } from "../tasks/courier.js";
 import type { Scheduler } from "../tasks/scheduler.js";
 import { aheadMs } from "../tasks/shard-clock.js";
 
+/** The metrics of one object shard, as its leader measures them. */
 export interface ObjectShardStats {
   /** Number of objects, by type. */
   readonly objects: ReadonlyMap<string, number>;
   readonly rows: number;
-  /** Objects that an index build has not reached yet, and objects that it has left out. */
+  /**
+   * Objects that an index build has not reached yet. `leftOut` counts those whose index value could not be computed.
+   */
   readonly unfilled: number;
   readonly leftOut: number;
   /** Objects that are refused because a newer version wrote them. */
@@ -44,7 +47,7 @@ export interface ObjectShardStats {
   readonly frozenMs: number | undefined;
   /** The size of the change log, and how far it reaches back; undefined while it is off. */
   readonly changeLog?: { readonly bytes: number; readonly reachMs: number } | undefined;
-  /** The used share of each budget. At 1 the shard begins to refuse work. */
+  /** The used share of each memory budget, such as that for stored answers. At 1 the shard begins to refuse work. */
   readonly budgets: Readonly<Record<ShardBudget, number>>;
 }
 
@@ -59,6 +62,7 @@ interface Workers {
 /** A task that has been due for less than this is only queueing, and does not count as overdue. */
 const OVERDUE_MS = 1_000;
 
+/** Measures the objects and pending tasks of one shard, if this replica is its leader. */
 export class ShardGauge {
   readonly #replica: ReplicaPort;
   readonly #workers: Workers;
@@ -100,7 +104,8 @@ export class ShardGauge {
       timers: machine.data.timers.count + tasks.timers,
       effects: tasks.effects,
       runningEffects: this.#workers.effects.running,
-      // Nothing runs in a paused restored keyspace, so what had failed before its backup raises no alert.
+      // A restored keyspace starts paused, and runs no tasks. So omit the tasks that had failed before its backup,
+      // which would otherwise raise an alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: taskDisplayName(name), count: all.size, stopped };
       }),

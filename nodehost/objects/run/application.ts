@@ -64,11 +64,12 @@ const NOTHING = new Uint8Array(0);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
 /**
- * Checking whether a query changed its copies of the state costs as much as making them, so only one in this many runs
- * of a query is checked.
+ * A query gets copies of the state's Maps, Sets and byte arrays. Checking whether it changed these copies costs as much
+ * as making them, so only one in this many runs of a query is checked.
  */
 const QUERIES_PER_CHECK = 100;
 
+/** The settings of an `Application`: how it reports errors, and how it limits the application's code. */
 export interface ApplicationOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;
@@ -104,6 +105,7 @@ export class AuthorizeFailure extends OpError {
 /** The answer of a task that has nothing to do. */
 export const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
 
+/** Runs the application's code on a host, such as commands, queries and `authorize`, and catches its exceptions. */
 export class Application {
   readonly failures: Failures;
   readonly countsKeys: boolean;
@@ -442,9 +444,10 @@ function inheritedKeys(): readonly string[] {
 }
 
 /**
- * Removes the properties that were added to `Object.prototype`, and returns the name of one. A key supplied by a caller
- * can reach the prototype through an object in a Map, or through `constructor`, even if the application made a
- * dictionary: version 0.2 stored dictionaries with a prototype.
+ * Removes the properties that were added to `Object.prototype`, and returns the name of one. This undoes prototype
+ * pollution: a key supplied by a caller can reach the prototype through an object in a Map, or through `constructor`.
+ * That can happen even if the application made a dictionary (an object without a prototype), because version 0.2 stored
+ * dictionaries with a prototype.
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;
@@ -496,7 +499,7 @@ export function levelBlockReason(level: number, state: StateContainer, type: str
 export function stateOf(stored: StoredObject | undefined, definition: ObjectDefinition, level: number): StateContainer {
   const { name, version, initial, migrate } = definition;
   const exact = supportsExactValues(level);
-  // `defineObject` has warned if the initial state would fail the strict check.
+  // Skip the strict check for the initial state: if it would fail that check, `defineObject` has already warned.
   if (stored === undefined) return copyAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);

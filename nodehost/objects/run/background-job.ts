@@ -14,6 +14,7 @@ const FAILURES_PER_LINE = 30;
 /** One run of a job. Resolves to the milliseconds until the next run, or to undefined to wait for `wake`. */
 type Job = () => Promise<number | undefined>;
 
+/** A recurring job of a replica. It runs when it is woken or due, and is retried with a backoff if it fails. */
 export class BackgroundJob {
   readonly #replica: Pick<ReplicaPort, "env" | "shardId">;
   readonly #problem: string;

@@ -13,8 +13,9 @@ import { isMessage, objectIdOf, type Task, taskSizeBytes } from "../state/task-s
 
 /**
  * The kinds of work that send messages, in the order in which backpressure stops them. A parked task (a message that
- * has failed before) may always send to a closed object. Otherwise two failed objects that send to each other would
- * never drain. A reply may always be sent too, because its receiver is waiting for it.
+ * has failed before) may always send to a closed object, which is one that has so many messages that it accepts no new
+ * ones. Otherwise two failed objects that send to each other would never drain. A reply may always be sent too, because
+ * its receiver is waiting for it.
  */
 export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
@@ -25,7 +26,8 @@ export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, R
 const CLOSED_OBJECTS_MAX = 16;
 const OBJECT_SHARE = 1 / 128;
 /**
- * A whole type is closed to new messages if its remaining objects together use more than this fraction of the budget.
+ * A whole type is closed to new messages if those of its objects that are not closed individually together use more
+ * than this fraction of the budget.
  */
 const TYPE_SHARE = 1 / 4;
 
@@ -77,7 +79,7 @@ export function overloadedTargetReason(
   return `too many messages for ${target} ${found.stops === SenderKind.Task ? "have failed" : "wait to run"}`;
 }
 
-/** Returns the reason why a task must wait, or undefined once it can run. */
+/** A callback that returns the reason why a task must wait, or undefined once it can run. */
 export type Backpressure = () => string | undefined;
 
 /** The tasks that wait for capacity to send, by object. Only the runner has any. */

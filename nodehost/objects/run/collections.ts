@@ -44,6 +44,7 @@ export interface CollectionRunContext {
   check(what: string, writes: boolean): void;
 }
 
+/** Creates the collection objects that one run of a command or query receives, by name. */
 export function collectionsOf(definition: ObjectDefinition, owner: CollectionRunContext): Record<string, Collection> {
   const collections: Record<string, Collection> = {};
   for (const name of Object.keys(definition.collections ?? {})) collections[name] = new OpenCollection(name, owner);
@@ -53,7 +54,7 @@ export function collectionsOf(definition: ObjectDefinition, owner: CollectionRun
 class OpenCollection implements Collection {
   readonly #name: string;
   readonly #owner: CollectionRunContext;
-  /** The last key before this run, if `warnings` needs it. */
+  /** The collection's last key before this run. Set only if `warnings` checks for rows that `follow` would miss. */
   readonly #last: number | undefined;
 
   constructor(name: string, owner: CollectionRunContext) {
@@ -149,6 +150,7 @@ class OpenCollection implements Collection {
   }
 }
 
+/** Returns the error message for a command that writes more bytes than an outcome may have. */
 export function outcomeTooLargeMessage(what: string): string {
   return `${what} writes more than ${LIMITS.objectOutcomeBytesMax} bytes: write the rest in a later command`;
 }

@@ -58,6 +58,7 @@ import { RowDraft } from "./row-draft.js";
 const CALL_BYTES = 100;
 const NO_STATE: StateContainer = [];
 
+/** Collects the changes of consecutive commands and tasks of one object into one outcome. */
 export class CommandBatch implements MethodTarget {
   readonly machine: ShardMachine;
   readonly now: number;
@@ -116,7 +117,8 @@ export class CommandBatch implements MethodTarget {
   }
 
   /**
-   * The object's incarnation (stored-object.ts) as the next command sees it; 0 if no applied entry has assigned one.
+   * The object's incarnation as the next command sees it; 0 if no applied entry has assigned one. The incarnation is an
+   * id that changes if the object is removed and created again (stored-object.ts).
    */
   get incarnation(): number {
     return this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
@@ -194,7 +196,8 @@ export class CommandBatch implements MethodTarget {
       this.#wasRemoved = true;
       this.#rows = undefined;
       this.#taskChanges = undefined;
-      // An expiry runs no application code, and its outcome must apply whichever version has built the indexes.
+      // An expiry runs no application code, so it has set no version. Use the version that has built the indexes,
+      // because the outcome must apply whichever version that is.
       this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
       const tooLarge = writesState(result) ? this.#change(result) : undefined;
@@ -204,7 +207,8 @@ export class CommandBatch implements MethodTarget {
       this.#startedBytes += result.startedBytes;
     }
     if (sent !== undefined) for (const message of sent) this.#sent = pushOrCreate(this.#sent, message);
-    // The object may be created again in this outcome, and must not get the replies of the removed one.
+    // Turn asks (messages that expect a reply) into plain messages. The object may be created again in this outcome,
+    // and must not get the replies of the removed one.
     if (removed)
       this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.provenance) : one));
     this.#bytes += sentBytes;
@@ -316,7 +320,10 @@ export function hasFailed({ kind }: Answer): boolean {
   return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
 
-/** Runs a task in the batch, and replies if it is an ask. If it must wait for capacity, nothing is recorded. */
+/**
+ * Runs a task in the batch, and replies if it is an ask (a message that expects a reply). If it must wait for capacity,
+ * nothing is recorded.
+ */
 export function runTask(
   task: Task,
   batch: CommandBatch,

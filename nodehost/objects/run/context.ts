@@ -25,8 +25,9 @@ import { TaskIdGenerator } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
 /**
- * Detects a delay, or a time in seconds, that was passed as a timestamp: any time before 1973 (`belowMs`). The check is
- * off while the clock is before 2001 (`fromNowMs`), as in tests, where such a time may be intended.
+ * Thresholds for a common mistake: passing a delay, or a time in seconds, instead of a timestamp in milliseconds. Any
+ * time before 1973 (`belowMs`) counts as that mistake. The check is off while the clock is before 2001 (`fromNowMs`),
+ * as in tests, where such a time may be intended.
  */
 const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
 /**
@@ -95,8 +96,8 @@ function idsOf(running: MethodRun): TaskIdGenerator {
 }
 
 /**
- * Returns the provenance (type version and id seed) of a new task for an object of this type. Without `name`, the task
- * gets no seed.
+ * Returns the provenance of a new task for an object of this type: the type's current version, and a seed for the ids
+ * of the tasks that it will create in turn. Without `name`, the task gets no seed.
  */
 function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
@@ -106,7 +107,8 @@ function provenanceOf(running: MethodRun, type: string, ...name: readonly string
 
 /**
  * Warns if this command raises the version of an object that may have pending tasks. Below feature level 4 tasks store
- * no version and are assumed to have their object's, so the old tasks would then pass for new ones.
+ * no version and are assumed to have their object's version. So the old tasks would then be mistaken for tasks of the
+ * new version.
  */
 export function warnOfUnversionedTasks({
   method: { type, definition },
@@ -133,7 +135,8 @@ export function finalChanges(state: unknown, running: MethodRun, writer: ValueWr
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
   }
   const changes = changesOf(running, writer);
-  // The proxies refuse changes after `remove`, but Maps, Sets, byte arrays and new objects have no proxy, so compare.
+  // The proxies refuse changes after `remove`, but Maps, Sets, byte arrays and new objects have no proxy. So compare
+  // the changes with those at the time of `remove`.
   if (!result.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
 }
@@ -314,8 +317,9 @@ function addTaskChange(
 }
 
 /**
- * True if an overdue timer of an expired object sets a next timer for a time before the expiry. That timer keeps its
- * time in the past, because without the delay it would have run before the expiry.
+ * True if an overdue timer of an expired object sets a next timer for a time before the expiry. The next timer keeps
+ * its time in the past instead of being moved to now. If the first timer had run on time, the next one would have run
+ * before the expiry.
  */
 function isBeforeExpiry({ invocation, subject }: MethodRun, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;

@@ -19,13 +19,15 @@ import { isAwaitedVersionAvailable } from "./gate.js";
 import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /**
- * Once a method has this many stopped tasks, on one object or in the whole shard, its other tasks there fail without
- * running, because each could crash two more hosts.
+ * A task that crashes hosts is stopped. Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, or
+ * `STOPPED_OF_METHOD` in the whole shard, its other tasks there fail without running. Otherwise each of them could
+ * crash two more hosts before it is stopped too.
  */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;
 const LEVEL_POLL_MS = 1_000;
 
+/** Stops the tasks of a shard that crash their host, so that they do not crash one host after another. */
 export class CrashGuard {
   readonly #replica: ReplicaPort;
   readonly #marker: CrashMarker | undefined;
@@ -57,8 +59,9 @@ export class CrashGuard {
   }
 
   /**
-   * Returns the task with its effective due time on this host. A task that has waited for a type version that this host
-   * has runs first, and a stopped task whose code has changed runs now.
+   * Returns the task with its effective due time on this host. If the task has waited for a type version, and this host
+   * has that version, the task runs first. If it was stopped for crashing a host, and its code has changed since, it
+   * runs now.
    */
   scheduled<Given extends Task>(task: Given): Given {
     if (isAwaitedVersionAvailable(this.#replica.machine, task)) return { ...task, dueMs: 0 };

@@ -27,6 +27,7 @@ export interface CrashRecord {
   readonly hasHung: boolean;
 }
 
+/** A file that names the running task, so that after a crash the next process knows which task may have caused it. */
 export class CrashMarker {
   readonly fd: number;
   /** The record that the previous process left. */

@@ -30,9 +30,9 @@ export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Index
 }
 
 /**
- * Returns the versions that a replica announces: those of the types, and those of indexes under "type/index". Including
- * the indexes keeps the old code running the commands during a rolling restart that changes only an index, so the shard
- * switches only once.
+ * Returns the versions that a replica announces: those of the types, and those of indexes under "type/index". The
+ * indexes are included for a rolling restart that changes only an index. The replicas with the old code then keep
+ * running the commands during the restart, so the shard switches to the new code only once.
  */
 export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
   const versions = new Map<string, number>();

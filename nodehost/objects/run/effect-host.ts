@@ -22,6 +22,7 @@ const OBJECT_SHARE = 1 / 8;
  */
 const LOGGED = { lines: 20, perMs: 10_000 };
 
+/** The settings of an `EffectHost`. `max` limits all running effects, and `eachMax` those of one type and name. */
 export interface EffectHostOptions {
   readonly max?: number | undefined;
   readonly eachMax?: number | undefined;
@@ -36,6 +37,7 @@ export interface EffectHostOptions {
 
 type Waiter = Pick<BackgroundJob, "wake">;
 
+/** Limits how many effects run concurrently in all shards of a host, and lets them finish when the host stops. */
 export class EffectHost {
   readonly options: EffectHostOptions;
   /** The maximum number of concurrent attempts per object and effect name. */
@@ -152,21 +154,22 @@ export class EffectHost {
  */
 export const LEASE_MS = 3_000;
 /**
- * Extra lease time for an attempt that began before a split. Its replica can report to the child shard only after the
- * parent shard is retired.
+ * Extra lease time for an attempt that began before a split. The attempt needs it because its replica can report to the
+ * child shard only after the split has retired the parent shard.
  */
 export const INHERITED_EXTRA_MS = 7_000;
 /**
- * The lease grows by this multiple of the longest stall, because the next attempt may block for longer than the last.
+ * The lease (`LEASE_MS`) grows by this multiple of the longest stall of the event loop, because the next attempt may
+ * block for longer than the last.
  */
 const STALL_FACTOR = 2;
 
 /**
- * How long the host of an attempt may be silent before the attempt is given up. A host whose event loop is blocked is
- * as silent as a dead one, so an effect that computes for longer than the lease would lose it on one host after the
- * other, together with all other effects there. To prevent that, a host announces such a stall in the log, and the
- * lease grows for a while on every host that applies the entry. It is not part of the replicated state: only the speed
- * of a takeover depends on it.
+ * The lease: how long the host of an attempt may be silent before the attempt is given up. A host whose event loop is
+ * blocked is as silent as a dead one. So an effect that computes for longer than the lease would lose it on one host
+ * after the other, together with all other effects there. To prevent that, a host announces such a stall in the log,
+ * and the lease grows for a while on every host that applies the entry. It is not part of the replicated state: only
+ * the speed of a takeover depends on it.
  */
 export class EffectLease {
   /** When an effect was last found to block the event loop of this host. */

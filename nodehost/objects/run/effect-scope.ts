@@ -31,7 +31,7 @@ export interface EffectAttemptScope {
   mark(): void;
 }
 
-/** The scopes of one host's effects. */
+/** Runs each effect of a host in its own async context ("scope"), so that errors and hangs can be traced to it. */
 export class EffectScopes {
   readonly #env: Pick<Env, "logger" | "metrics" | "timers" | "now">;
   readonly #watchdog: Watchdog | undefined;

@@ -71,8 +71,8 @@ const IDLE_QUEUES = 1024;
 /** The placeholder result with which a task is settled. Nobody reads it. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 /**
- * Stands in for the answer of an effect's call to its removed object. It becomes `removedError` only after the outcome
- * is committed, which proves that the removal was not a stale read.
+ * A placeholder answer for an effect that calls its own object after that object was removed. It becomes `removedError`
+ * only after the outcome is committed, which proves that the removal was not a stale read.
  */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
@@ -80,8 +80,8 @@ const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value }
 export type MethodCall = ObjectCall &
   EffectCallMessage & {
     /**
-     * Called just before a command runs. An error that it returns fails the call immediately, although the state may
-     * not be committed.
+     * Called just before a command runs. If it returns an error, the call fails immediately, although the state that it
+     * has seen may not be committed.
      */
     readonly guard?: ((subject: Pick<MethodTarget, "state">) => OpError | undefined) | undefined;
   };
@@ -118,6 +118,7 @@ interface Expiries {
   onChanged(object: ObjectName): void;
 }
 
+/** The components of a replica that an `Executor` uses. */
 export interface ExecutorDeps extends TaskRunDeps {
   readonly election: RunnerElection;
   readonly counters: Pick<MethodCounters, "count">;
@@ -163,6 +164,7 @@ interface Group {
   readonly startedBytes: number;
 }
 
+/** Queues the commands and tasks of one shard by object, runs them, and proposes their outcomes to the log. */
 export class Executor {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
@@ -191,8 +193,8 @@ export class Executor {
   #ready: Queue[] = [];
   #isScheduled = false;
   /**
-   * The entries in flight. This is not a Set, because the old hash tables of a Set would keep the calls alive until a
-   * full GC.
+   * The entries in flight. This is not a Set: V8 replaces a Set's hash table as items come and go, and the old tables
+   * would keep the calls alive until a full GC.
    */
   readonly #proposed: (readonly Group[])[] = [];
   /** The commands that wait until the expiry of their object is processed, by the object's type and key. */
@@ -635,7 +637,7 @@ export class Executor {
 
   #propose(groups: readonly Group[], timeMs: number): void {
     this.#proposed.push(groups);
-    // The proposal makes its own reservation.
+    // Release the log space that was reserved for these outcomes, because the proposal makes its own reservation.
     this.#replica.capacity.reserveLog(-groups.reduce((sum, { bytes }) => sum + bytes, 0));
     const outcomes = groups.map(({ outcome }) => outcome);
     const nowMs = this.#replica.env.now();
@@ -703,7 +705,7 @@ export class Executor {
     if (isRemembered) {
       this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
     }
-    // If an ask is refused, the refusal goes to its sender and is not logged here.
+    // If an ask (a message that expects a reply) is refused, the refusal goes to its sender and is not logged here.
     if ("call" in work || (work.kind === TaskKind.Ask && !hasFailed(answer))) return;
     if (hasFailed(answer)) this.#application.failures.trackTask(work, answer);
     const what =

@@ -43,6 +43,7 @@ export interface FailedRun extends Message {
   readonly caller?: string | undefined;
 }
 
+/** Remembers a host's recent failures of application code for operators, and passes errors to `onError`. */
 export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
@@ -135,8 +136,9 @@ function listOf(json: string): readonly unknown[] {
 }
 
 /**
- * The message of one of Drumline's own errors. A value that cannot be stored raises DL_ERR_INVALID_ARGUMENT although it
- * is no argument, so only the detail of that error is used.
+ * The message of one of Drumline's own errors. For DL_ERR_INVALID_ARGUMENT only the error's detail is used. Its full
+ * message would mislead, because a value that cannot be stored raises that error too, although the value is no
+ * argument.
  */
 export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);

@@ -82,13 +82,14 @@ export function verdictOf(work: GatedActivity, shard: Shard): Verdict {
   return state === "open" ? "runs" : GATE[work][state];
 }
 
+/** True if the shard's state (open, paused, frozen or retired) lets this activity run now. */
 export function mayRun(work: GatedActivity, shard: Shard): boolean {
   return verdictOf(work, shard) === "runs";
 }
 
 /**
- * Returns the error for a request that a frozen or retired shard refuses. Only the error of a frozen shard is
- * retryable.
+ * Returns the error for a request that a shard refuses because it is being split (frozen) or was split (retired). Only
+ * the error of a frozen shard is retryable.
  */
 export function splitRefusalError({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
   return shardStateOf(machine) === "retired" ? splitError(shardId) : frozenError();
@@ -106,6 +107,7 @@ export function conditionBlocks(obstacle: BlockingCondition, work: GatedActivity
   return GATE[work][obstacle] !== "runs";
 }
 
+/** Returns the row of `GATE` that decides whether this task may run. */
 export function activityOfTask(task: Task): GatedActivity {
   if (isMessage(task)) return "message";
   if (task.kind === TaskKind.Expiry) return "expiry";

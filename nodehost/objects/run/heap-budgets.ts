@@ -2,7 +2,7 @@
  * Lowers the memory budgets of a host's shards when their stored answers, messages and effects would not fit into its
  * heap together. Each of these kinds gets a share of the heap that nothing else uses. Shards may take from that share
  * freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So a shard is
- * as full as its host, and refuses its largest users first.
+ * as full, relative to its budget, as its host is. A full shard refuses its largest users first.
  *
  * Invariant: these budgets affect only whether new work is accepted: commands, messages and effects. Applying an entry
  * never depends on them, because replicas have different heaps.
@@ -26,7 +26,8 @@ interface Kind {
   readonly share: number;
   /**
    * A shard refuses all work only at two or three times its budget, which would not fit into the heap if `share` is
-   * large. Above the host's budget, its shards therefore get full this many times as fast as the host. Default: 1.
+   * large. Above the host's budget, its shards therefore get full this many times as fast as the host. For example,
+   * with 3, a host at 150% of its budget puts its shards at 250% of theirs. Default: 1.
    */
   readonly slope?: number;
   /** What counts against the budget of the shard. */
@@ -84,8 +85,8 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
  */
 const SHARE_MIN = 1 / 64;
 /**
- * A shard gets at least this fraction of an even share of the host's budget, so that it still accepts some requests
- * while another shard fills the host.
+ * A shard gets at least this fraction of an even share, which is the host's budget divided by its number of shards.
+ * Thus it still accepts some requests while another shard fills the host.
  */
 const EVEN_SHARE_MIN = 1 / 4;
 /** An effect takes up to this many times its counted size in the heap, so proposed effects are charged that much. */
@@ -125,6 +126,7 @@ export function heapHint(budgets: Budgets, kind: ShardBudget): string {
 
 type Sums = Record<ShardBudget, number>;
 
+/** Divides a host's free heap into the budgets of its shards for stored answers, messages and effects. */
 export class HeapBudgets {
   readonly #timers: Pick<Timers, "after">;
   readonly #limitBytes: number;
