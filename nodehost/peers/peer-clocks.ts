@@ -16,6 +16,7 @@ interface Clock extends ClockVote {
   readonly raftAddress: string;
 }
 
+/** The clock readings that other hosts have reported in their handshakes. */
 export class PeerClocks {
   readonly #addressBook: Pick<AddressBook, "resolve">;
   /**

@@ -43,6 +43,7 @@ export interface PeerGateOptions {
   readonly clocks: PeerClocks;
 }
 
+/** Filters the handshakes and messages of other hosts before the engine gets them. */
 export class PeerGate implements TransportHandler {
   readonly #options: PeerGateOptions;
   /** Messages of peers whose incarnation is not durably recorded yet. */
@@ -150,8 +151,8 @@ export class PeerGate implements TransportHandler {
   }
 
   /**
-   * Handles a handshake from another process with this host's identity. The process that started later is taken to run
-   * on a copied data directory, and stops its replicas. If neither is later, the peers decide.
+   * Handles a handshake from another process with this host's identity. The process that started later is assumed to
+   * run on a copied data directory, and stops its replicas. If neither is later, the peers decide.
    */
   #handleTwin(hello: Hello): void {
     const { peers, env } = this.#options;

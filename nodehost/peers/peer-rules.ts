@@ -46,6 +46,7 @@ export function withPeerLevels(levels: PeerFeatureLevels, make: TransportFactory
   return (setup) => guarded(make({ ...setup, hello: () => ({ ...setup.hello(), build: levels.build() }) }), levels);
 }
 
+/** Remembers the feature level of each peer, and checks it against the required level. */
 export class PeerFeatureLevels {
   readonly #rules: PeerRules;
   /** Feature levels of peers in their last handshake, by host id and by address. */

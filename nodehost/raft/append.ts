@@ -2,7 +2,10 @@
 import { type BlockBody, type EntryBlock, sealBlock } from "../../shared/raft/block.js";
 import type { RaftState } from "./state.js";
 
-/** Turns `body` into the next block of the log by giving it an index, a term and a checksum. Does not append it. */
+/**
+ * Turns `body` into the next block (a batch of consecutive entries) of the log. It "seals" the block by giving it an
+ * index, a term and a checksum, but does not append it.
+ */
 export function sealNextBlock(s: RaftState, body: BlockBody): EntryBlock {
   return sealBlock(body, { shardId: s.shardId, firstIndex: s.log.last + 1, term: s.term }, s.crc32);
 }

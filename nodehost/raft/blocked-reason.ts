@@ -38,6 +38,7 @@ export function recordVoteResponse(s: RaftState, { type, from }: Message): void 
   if (s.voterIds.includes(from)) s.answeredMs.set(from, s.nowMs);
 }
 
+/** Returns since when no leader is known, and when each voter last answered. Undefined while a leader is known. */
 export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }: RaftState): Leaderless | undefined {
   return leaderId === 0 ? { sinceMs, answeredMs: new Map(answeredMs) } : undefined;
 }

@@ -15,8 +15,9 @@ export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
 /** Maximum size of `noticesSentMs`, the map that rate-limits the notices sent to removed replicas. */
 export const NOTICES_MAX = 1024;
 /**
- * Heartbeat interval of a leader that has lost contact with its quorum but does not step down, in election timeouts. It
- * must exceed 2, the longest randomized timeout of a follower, so that the followers can elect another leader.
+ * Heartbeat interval, in election timeouts, of a leader that has lost contact with its quorum but does not step down. A
+ * follower's randomized timeout is at most 2 election timeouts. This interval must be longer, so that followers that
+ * still get the heartbeats time out and can elect another leader.
  */
 export const ISOLATED_HEARTBEAT_TIMEOUTS = 3;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */

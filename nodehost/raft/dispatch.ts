@@ -157,6 +157,7 @@ export const ROLE_TABLE: Readonly<Record<RaftRole, Row>> = {
   },
 };
 
+/** Validates a message from another replica, and passes it to the handler for this replica's role. */
 export function receive(s: RaftState, m: Message): void {
   if (!isWellFormedMessage(s, m)) {
     s.counters.malformed += 1;
@@ -208,8 +209,8 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   if (m.type === MessageType.PreVoteResp && m.granted) return true;
   const isLate = isCampaign(s) && (m.type === MessageType.PreVoteResp || m.type === MessageType.VoteResp);
   becomeFollower(s, m.term, 0);
-  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. The refusal can arrive
-  // before the successor's vote request, and a non-voting member gets no vote request at all.
+  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. Do not rely on the
+  // successor's vote request for that: it can arrive after the refusal, and a non-voting member gets none at all.
   if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
   // Retry the campaign soon. Only with pre-vote, because then the campaign itself does not raise the term.
   if (isLate && s.config.preVote) scheduleCampaignRetry(s);
@@ -228,9 +229,9 @@ function answerLowerTerm(s: RaftState, m: Message): void {
   if (m.type === MessageType.PreVote) refusePreVote(s, m.from);
   else if (m.type === MessageType.Vote) refuseVote(s, m.from);
   else if (m.type === MessageType.Propose) handleLatePropose(s, m);
-  // The refusal of a forwarded proposal stays valid in any later term, because a proposal is forwarded only once. This
-  // replica may already be a candidate in the next term: a leader that refuses proposals during a leadership transfer
-  // also sends TimeoutNow to the transfer's target.
+  // The refusal of a forwarded proposal stays valid in any later term, because a proposal is forwarded only once. Such
+  // a late refusal is normal during a leadership transfer: the leader refuses proposals and also sends TimeoutNow, so
+  // the transfer's target may already be a candidate in the next term when the refusal arrives.
   else if (m.type === MessageType.ProposeDropped || m.type === MessageType.ProposeRefused) handleProposeDropped(s, m);
   else if (m.type === MessageType.Replicate || m.type === MessageType.Heartbeat || m.type === MessageType.Quiesce) {
     sendHeartbeatResp(s, m.from, 0);

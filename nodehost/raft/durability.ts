@@ -11,10 +11,11 @@ import type { RaftState } from "./state.js";
 import type { RaftUpdate } from "./types.js";
 
 /**
- * True if the log store must write an update. A new commit index alone is not a reason: a restarted replica learns it
- * from its leader, and every update includes it. The commit index of an applied membership change is written
- * immediately. Otherwise replicas that restart without a leader would ask removed members for their votes, and a
- * removed replica would campaign because it does not know of its removal.
+ * True if the log store must write an update. A new commit index alone is usually not a reason: a restarted replica
+ * learns it from its leader, and every update includes it. The exception is the commit index of an applied membership
+ * change, which is written immediately. Otherwise replicas that restart without a leader would use the old membership.
+ * They would ask removed members for their votes, and a removed replica would campaign because it does not know of its
+ * removal.
  */
 export function updateDue(s: RaftState): boolean {
   if (s.term !== s.handedTerm || s.vote !== s.handedVote) return true;
@@ -22,6 +23,7 @@ export function updateDue(s: RaftState): boolean {
   return s.log.hasUnsaved || s.unsavedSnapshot !== undefined;
 }
 
+/** Returns what the log store must write next, and records it as handed over. Undefined if nothing is due. */
 export function takeUpdate(s: RaftState): RaftUpdate | undefined {
   if (!updateDue(s)) return undefined;
   const { term, vote, unsavedSnapshot: meta } = s;

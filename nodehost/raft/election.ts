@@ -81,9 +81,9 @@ export function tallyVotes(s: RaftState): void {
 }
 
 /**
- * Leader stickiness: true if this replica must ignore the candidate, because it was in contact with a leader within an
- * election timeout, or because it is itself a leader with check-quorum, which would have stepped down had it lost its
- * quorum.
+ * Leader stickiness: true if this replica must ignore the candidate. A follower does so if it was in contact with a
+ * leader within an election timeout. A leader does so if it uses check-quorum, because it would have stepped down had
+ * it lost its quorum.
  */
 export function isLeaderSticky(s: RaftState, candidate: ReplicaId): boolean {
   if (s.role === "leader") return s.config.checkQuorum;
@@ -163,8 +163,8 @@ export function handlePreVoteResp(s: RaftState, m: PreVoteRespMessage): void {
 }
 
 /**
- * The leader asks this replica to take over immediately: this replica skips the pre-vote, and voters may vote for it
- * even if they have just heard from the leader.
+ * Handles TimeoutNow, with which the leader asks this replica to take over immediately. This replica skips the
+ * pre-vote, and voters may vote for it even if they have just heard from the leader.
  */
 export function handleTimeoutNow(s: RaftState, m: TimeoutNowMessage): void {
   if (m.from !== s.leaderId || s.avoidsLeadership) return;

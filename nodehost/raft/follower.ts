@@ -37,8 +37,9 @@ export function handleHeartbeat(s: RaftState, m: HeartbeatMessage): void {
   s.log.commitTo(Math.min(m.commit, s.verified));
   sendHeartbeatResp(s, m.from, m.round);
   reportMemory(s);
-  // After a restart, `verified` can be lower than the match index that the leader has recorded for this replica.
-  // Acknowledging the lower index makes the leader send a Replicate, whose consistency check raises `verified` again.
+  // `verified` is the last index known to match this leader's log. After a restart, it can be lower than the match
+  // index that the leader has recorded for this replica. Acknowledging the lower index makes the leader send a
+  // Replicate, whose consistency check raises `verified` again.
   if (m.commit > s.verified) sendAck(s, Math.min(s.log.durable, s.verified));
 }
 
@@ -70,8 +71,8 @@ export function handleReplicate(s: RaftState, m: ReplicateMessage): void {
 
 /**
  * True if the follower must drop new entries, because too many entries are in memory and applying the committed entries
- * will free some. Uncommitted entries alone are no reason: only further entries from a leader can commit or replace
- * them, so the follower would drop entries forever (R30).
+ * will free some. If only uncommitted entries fill the memory, the follower must accept new ones. Only further entries
+ * from a leader can commit or replace the uncommitted entries, so it would otherwise drop entries forever (R30).
  */
 function isBusy({ log, busyBytesMax }: RaftState): boolean {
   return log.busyBytes > busyBytesMax && log.applied < log.commit;

@@ -26,8 +26,8 @@ function usesLease(s: RaftState): boolean {
 }
 
 /**
- * Asks the voters to promise that they will not vote for an election timeout, except for the target of a leadership
- * transfer. Called with every heartbeat of a leader.
+ * Asks the voters to promise not to vote for the duration of one election timeout. The only exception is a vote for the
+ * target of a leadership transfer. Called with every heartbeat of a leader.
  */
 export function askForLease(s: RaftState): void {
   if (!usesLease(s) || s.leaseBarred) return;
@@ -45,8 +45,8 @@ export function askForLease(s: RaftState): void {
 }
 
 /**
- * Grants the leader a lease: this replica promises not to vote for one election timeout. It already knows the sender as
- * its leader from the heartbeat that precedes this message. A member with lease reads disabled does not answer.
+ * Grants the leader a lease: this replica promises not to vote during one election timeout. It already knows the sender
+ * as its leader from the heartbeat that precedes this message. A member with lease reads disabled does not answer.
  */
 export function handleLeaseAsk(s: RaftState, m: LeaseAskMessage): void {
   if (m.from !== s.leaderId || !usesLease(s)) return;

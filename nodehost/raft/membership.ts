@@ -65,7 +65,7 @@ export function refreshMembership(s: RaftState): void {
   }
 }
 
-/** The state machine has processed a membership change, accepted or refused (P41). */
+/** Called when the state machine has processed a membership change, whether it has accepted or refused it (P41). */
 export function configChangeApplied(s: RaftState, index: Index, membership: Membership, change?: ConfigChange): void {
   s.log.configsAppliedTo(index);
   if (change?.kind === "addNonVoting" && change.bootstrap) s.joining.add(change.replicaId);
@@ -100,8 +100,9 @@ export function isFromRemoved(s: RaftState, m: Message): boolean {
 }
 
 /**
- * True if the sender's membership has a lower lineage. A replica that has not yet applied its own addition adopts the
- * sender's lineage instead, because it may be replaying a log from before the shard was recovered from a lost quorum.
+ * True if the sender's membership has a lower lineage. The exception is a joining replica that has not yet applied the
+ * entry that adds it. It may be replaying a log from before the shard was recovered from a lost quorum. So it rejects
+ * no sender, and adopts the sender's lineage if that is higher.
  */
 export function isOutdatedLineage(s: RaftState, m: Message): boolean {
   if (m.lineage === s.lineage) return false;

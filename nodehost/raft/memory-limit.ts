@@ -15,9 +15,10 @@ import type { RaftState } from "./state.js";
 const RELEASE_RATIO = 0.7;
 
 /**
- * True if the leader must refuse client proposals. The caller stores the result in `memoryLimited`, on which the next
- * result depends. The report of a voter expires after an election timeout, so that a member that fell silent cannot
- * block the shard. Non-voting members do not count, because they can catch up from disk or with a snapshot.
+ * True if the leader must refuse client proposals. The caller must store the result in `memoryLimited`, because a
+ * leader that is refusing proposals uses a lower threshold (`RELEASE_RATIO`). The report of a voter expires after an
+ * election timeout, so that a member that fell silent cannot block the shard. Non-voting members do not count, because
+ * they can catch up from disk or with a snapshot.
  */
 export function isMemoryLimited(s: RaftState): boolean {
   const { maxInMemLogBytes: max } = s.config;

@@ -13,8 +13,8 @@ import { isTimeoutNowDue, sendTimeoutNowIfDue } from "./transfer.js";
 import type { Output } from "./types.js";
 
 /**
- * Can be true although the output is then empty (a peer's window is full), but is never false when there is something
- * to return.
+ * True if `takeOutput` may have something to return. It can be true although the output is then empty, as when a peer's
+ * window of unacknowledged messages is full. It is never false when there is something to return.
  */
 export function hasOutput(s: RaftState): boolean {
   const { out } = s;

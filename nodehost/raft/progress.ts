@@ -79,7 +79,7 @@ export class Progress {
   emptyDue = false;
   /**
    * If true, the leader may send one extra empty Replicate, so that a restarted peer can check that its log matches.
-   * Each heartbeat response sets it again.
+   * Each heartbeat response sets this flag again.
    */
   verifyCredit = false;
   /** Time of the last Replicate or heartbeat to this peer. */
@@ -97,7 +97,8 @@ export class Progress {
   memoryBytes = 0;
   memoryReportedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * Time, on the leader's clock, at which the read lease granted by this peer expires. The peer does not vote before.
+   * Time, on the leader's clock, at which the read lease granted by this peer expires. The peer does not vote before
+   * this time.
    */
   leaseUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
   snapshotIndex: Index = 0;

@@ -40,8 +40,8 @@ export function beginPromotion(s: RaftState, id: ReplicaId, policy: PromotionPol
 }
 
 /**
- * Ends the promotions that a membership change has settled, and starts the automatic promotions that are due. Call this
- * on a leader after an election and after each membership change.
+ * Ends the promotions whose result a membership change has decided, and starts the automatic promotions that are due.
+ * Call this on a leader after an election and after each membership change.
  */
 export function recheckPromotions(s: RaftState): void {
   const { voters, nonVotings } = s.membership;

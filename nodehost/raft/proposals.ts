@@ -76,9 +76,9 @@ export function handlePropose(s: RaftState, m: ProposeMessage): void {
 }
 
 /**
- * Handles a forwarded proposal that arrives after the term in which this replica was leader. If the same proposal did
- * not arrive during that term, it was not appended and never will be, so it is refused and the client can retry
- * immediately. Otherwise its outcome is unknown, and it is not answered.
+ * Handles a forwarded proposal that arrives after the term in which this replica was leader. If the proposal is new, it
+ * was not appended and never will be. So it is refused, and the client can retry immediately. If the same proposal
+ * already arrived during that term, its outcome is unknown, and it is not answered.
  */
 export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
   if (s.ledBefore?.term === m.term && isNew(s, s.ledBefore.seen, m)) refuse(s, m, "leaderChanged");

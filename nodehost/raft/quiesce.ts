@@ -38,9 +38,10 @@ function isAtRest(s: RaftState): boolean {
 }
 
 /**
- * Quiesces the shard if possible; returns whether it did. `hostOf` describes the host of each member. A member must
- * either be in contact, have the whole log and run on a host that monitors this one, or be silent together with its
- * host. A silent member on a live host would miss the Quiesce message, and nobody would notice when it starts later.
+ * Quiesces an idle shard if possible, which stops its heartbeats and election timers. Returns whether it did. `hostOf`
+ * describes the host of each member. Each member must be in one of two states. Either it is in contact, has the whole
+ * log, and runs on a host that monitors this host. Or both the member and its host are silent. A silent member on a
+ * live host prevents quiescence: it would miss the Quiesce message, and nobody would notice when it starts later.
  */
 export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
   if (!quiesceDue(s)) return false;
@@ -92,9 +93,10 @@ export function endsQuiescence(s: RaftState, m: Message): boolean {
 }
 
 /**
- * Ends quiescence, when the engine suspects a member's host or on any input except a late response. A leader sends
- * heartbeats immediately and gives its peers time to answer; any other member starts a whole election timeout. Reads
- * need no special rule, because the leader then confirms them with a heartbeat round in its term.
+ * Ends quiescence. Called when the engine suspects that a member's host has failed, and on any input except a late
+ * response. A leader sends heartbeats immediately and gives its peers time to answer; any other member starts a whole
+ * election timeout. Reads need no special rule, because the leader then confirms them with a heartbeat round in its
+ * term.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;
@@ -115,8 +117,8 @@ export function wakeForRequest(s: RaftState): void {
   }
   s.activeMs = s.nowMs;
   s.contactSinceMs = s.nowMs;
-  // The periodic messages between hosts (pulses) no longer replace this shard's heartbeats, so the next heartbeat must
-  // not be skipped on account of messages sent earlier.
+  // During quiescence, periodic messages between hosts (pulses) replaced this shard's heartbeats. That ends now. Reset
+  // `lastSentMs`, so that the next heartbeat is not skipped on account of messages sent earlier.
   for (const peer of s.peers.values()) peer.lastSentMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
 }

@@ -6,7 +6,10 @@ export function quorumOf(members: number): number {
   return Math.floor(members / 2) + 1;
 }
 
-/** Largest value that a quorum has reached; −1 without members. Sorts `values` in place. */
+/**
+ * Returns the largest value that a quorum of the members has reached: for example, 5 for [7, 5, 3]. Returns −1 without
+ * members. Sorts `values` in place.
+ */
 export function quorumValue(values: number[]): number {
   for (let i = 1; i < values.length; i++) {
     const value = at(values, i);
@@ -24,6 +27,7 @@ function at(values: readonly number[], index: number): number {
   return defined(values[index], "an index within the values");
 }
 
+/** The state of an election: "open" while the missing votes can still decide it. */
 export type VoteResult = "won" | "lost" | "open";
 
 /** Outcome of an election among `members`. Responses of other replicas do not count. */

@@ -12,6 +12,7 @@ export interface ReadRequest {
   readonly key: RequestKey;
 }
 
+/** A batch of read requests that one heartbeat round confirms, with the commit index at which they may read. */
 export interface ReadRound {
   /** Number of the heartbeat round. It is unique in this process, and therefore in the term. */
   readonly round: number;

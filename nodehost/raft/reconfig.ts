@@ -15,11 +15,12 @@ import type { RaftState } from "./state.js";
 
 /**
  * Returns the change to append, or undefined if the leader must refuse it. A new voter cannot be in contact before it
- * is a member. If the quorum would depend on the new voter, it first joins as a non-voting member, and is promoted when
- * it has caught up (`JOINING_PROMOTION_POLICY` in promotion.ts). A witness cannot join this way and is refused, with
- * one exception: a sole voter could never get a witness otherwise. In that case the proposer first probes the witness's
- * host, and sets `bootstrap` on the change if the host answers. That flag is cleared before the change is appended,
- * because in the log it would disable the checks when the change is applied.
+ * is a member. So if the quorum would depend on the new voter, it first joins as a non-voting member, and is promoted
+ * when it has caught up (`JOINING_PROMOTION_POLICY` in promotion.ts). A witness cannot join this way, so a witness on
+ * which the quorum would depend is refused. The one exception is the first witness of a sole voter, which could never
+ * be added otherwise. For that witness, the proposer first probes its host, and sets `bootstrap` on the change if the
+ * host answers. That flag is cleared before the change is appended, because in the log it would disable the checks when
+ * the change is applied.
  */
 export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
   if (change.kind === "addWitness" && change.bootstrap) {

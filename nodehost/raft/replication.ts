@@ -39,8 +39,9 @@ export function maybeCommit(s: RaftState): void {
  * since the last output travel in one message.
  *
  * If the commit index has advanced but there are no entries to send, the commit index is delayed until the next output,
- * because clients that were just answered usually propose again. It is not delayed during a membership change: a
- * removed member would no longer be a peer at the next output, and would not learn that its removal is committed.
+ * because clients that were just answered usually propose again, and the message with their entries then carries it. It
+ * is not delayed during a membership change: a removed member would no longer be a peer at the next output, and would
+ * not learn that its removal is committed.
  */
 export function replicateToPeers(s: RaftState): void {
   const commitWaited = s.commitWaited || s.log.pendingConfigs.length > 0;
@@ -103,9 +104,9 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 }
 
 /**
- * Sends a Replicate with `blocks`. A member does not answer a message that only advances its commit index. So an empty
- * message whose purpose is to make the member repeat a lost acknowledgement must not carry a higher commit index than
- * the preceding heartbeat.
+ * Sends a Replicate with `blocks`. The purpose of some empty messages is to make the member repeat a lost
+ * acknowledgement. But a member does not answer a message that only advances its commit index. So such an empty message
+ * must not carry a higher commit index than the preceding heartbeat.
  */
 function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readonly EntryBlock[]): void {
   const { shardId, id: from, term, lineage } = s;
@@ -164,7 +165,8 @@ function collect(s: RaftState, peer: Progress): EntryBlock[] | undefined {
 }
 
 /**
- * The peer needs compacted entries. Requests one snapshot stream; the peer gets no entries until the stream has ended.
+ * Requests one snapshot stream for a peer that needs entries that were compacted away. The peer gets no entries until
+ * the stream has ended.
  */
 function requestSnapshot(s: RaftState, peer: Progress): void {
   const { snapshot } = s;
@@ -213,8 +215,9 @@ function isInTouch(s: RaftState, peer: Progress): boolean {
 }
 
 /**
- * True if entries are unacknowledged for twice as long as the last acknowledgement took: they, or the response, may be
- * lost. Before that the peer is probably only slow, and asking again would add to its load.
+ * True if the entries sent to the peer, or its response, may be lost. That is assumed once the entries have been
+ * unacknowledged for twice as long as the last acknowledgement took. Before that the peer is probably only slow, and
+ * asking again would add to its load.
  */
 function seemsLost(s: RaftState, peer: Progress): boolean {
   return peer.match < lastSendableIndex(s, peer) && s.nowMs - peer.entriesSentMs >= 2 * peer.answerMs;

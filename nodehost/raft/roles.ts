@@ -16,8 +16,8 @@ import type { RaftState } from "./state.js";
 import { endTransferOnNewLeader, expectSuccessor, isTransferring } from "./transfer.js";
 
 /**
- * Sets the election deadline to a random time between T and 2T from now, later for a replica that avoids leadership
- * (`avoidsLeadership`).
+ * Sets the election deadline to a random time between one and two election timeouts from now. The deadline is later for
+ * a replica that avoids leadership (`avoidsLeadership`).
  */
 export function resetElectionTimer(s: RaftState, extraMs = 0): void {
   const timeoutMs = s.config.electionTimeoutMs;
@@ -26,9 +26,9 @@ export function resetElectionTimer(s: RaftState, extraMs = 0): void {
 }
 
 /**
- * Retries soon after a campaign that was rejected with a newer term: the leader of that term, if there is one, sends a
- * heartbeat before the retry. Waiting a whole election timeout might never succeed, because a member without pre-vote
- * that cannot win may raise the term more often than that (P17).
+ * Schedules an early retry of a campaign that was rejected with a newer term. If that term has a leader, its heartbeat
+ * arrives before the retry. Waiting a whole election timeout instead might never succeed: a member that cannot win, and
+ * does not use pre-vote, may raise the term more often than once per election timeout (P17).
  */
 export function scheduleCampaignRetry(s: RaftState): void {
   s.electionDeadlineMs = s.nowMs + s.config.heartbeatIntervalMs * (1 + s.random());
@@ -58,7 +58,8 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
 
 /**
  * Makes this replica a follower of `leaderId` (0 = unknown) in `term`. A replica that already is a follower keeps its
- * election deadline, because it may refuse its vote to the candidate that raised the term.
+ * election deadline. It may refuse its vote to the candidate that raised the term, and such a candidate must not
+ * postpone this replica's own campaign.
  */
 export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): void {
   const wasTransferring = isTransferring(s);

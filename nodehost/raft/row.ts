@@ -53,6 +53,7 @@ type Copied = Pick<
   | "blockedReason"
 >;
 
+/** The Raft state of a quiesced replica as one flat object, which needs less memory than `RaftState`. */
 export interface PackedRaftState extends Readonly<Copied> {
   readonly packed: true;
   readonly first: Index;
@@ -76,6 +77,7 @@ export function canPack(s: RaftState): boolean {
   return s.removed === undefined && s.promotions.size === 0 && s.joining.size === 0 && !isMemoryLimited(s);
 }
 
+/** Converts the state of a quiesced replica to its compact form. Requires `canPack`. */
 export function pack(s: RaftState): PackedRaftState {
   const { log } = s;
   // One literal without spreads, so that V8 stores all fields in the object itself.
@@ -124,6 +126,7 @@ export function pack(s: RaftState): PackedRaftState {
   };
 }
 
+/** Rebuilds the full state of a quiesced replica from its compact form. */
 export function unpack(row: PackedRaftState): RaftState {
   const { config, reader, random, lostMs, crc32, nowMs, term, vote, membership, snapshot } = row;
   const { first, precedingTerm, last, lastTerm } = row;

@@ -51,6 +51,7 @@ function abandonMessage(s: RaftState, message: Message, reason: DropReason): voi
   dropProposal(s, message.body.firstKey, message.body.count, reason);
 }
 
+/** Reports in the next output that `count` proposals, from `firstKey` on, were not appended. */
 export function dropProposal(s: RaftState, firstKey: RequestKey, count: number, reason: DropReason): void {
   s.out.dropped = pushOrCreate(s.out.dropped, { kind: "propose", firstKey, count, reason });
 }

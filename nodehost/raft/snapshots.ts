@@ -22,8 +22,9 @@ export function snapshotCreated(s: RaftState, meta: SnapshotMeta, compactTo: Ind
 }
 
 /**
- * The snapshot stream to `to` ended. After a success the leader waits for the peer's next heartbeat response and then
- * sends it the entries after the snapshot. After a failure it waits an election timeout before the next attempt.
+ * Called when the snapshot stream to the peer `to` has ended. After a success the leader waits for the peer's next
+ * heartbeat response and then sends it the entries after the snapshot. After a failure it waits an election timeout
+ * before the next attempt.
  */
 export function snapshotSent(s: RaftState, to: ReplicaId, index: Index, ok: boolean): void {
   const peer = s.peers.get(to);

@@ -122,14 +122,17 @@ export class RaftState {
   /** Members that count towards quorums: voters and witnesses of `membership`. */
   voterIds: readonly ReplicaId[] = [];
   /**
-   * The lineage that this replica sends with every message; it never decreases. A replica that has not yet applied its
-   * own addition adopts a higher lineage from the messages it receives.
+   * The lineage that this replica sends with every message; it never decreases. A joining replica that has not yet
+   * applied the entry that adds it adopts a higher lineage from the messages it receives.
    */
   lineage: number;
   /** Newest local snapshot, for peers that need compacted entries. */
   snapshot: SnapshotMeta | undefined;
 
-  /** Term and vote that are durable, and those handed to the log store with the last update. */
+  /**
+   * The `durable…` fields are the term and vote that are durable. The `handed…` fields are the values that were handed
+   * to the log store with the last update, and may not be durable yet.
+   */
   durableTerm: Term;
   durableVote: ReplicaId;
   handedTerm: Term;
@@ -158,7 +161,7 @@ export class RaftState {
 
   /** Highest index at which this log is known to match the leader's log in this term. */
   verified: Index = 0;
-  /** The leader expects an acknowledgement of `verified`. */
+  /** True while this replica still owes the leader an acknowledgement of the index `verified`. */
   ackOwed = false;
   ackedIndex: Index = 0;
 

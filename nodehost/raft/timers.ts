@@ -44,8 +44,8 @@ function leaderTick(s: RaftState): void {
   // Without check-quorum the leader does not step down. It then sends heartbeats so rarely that the followers which
   // still receive them can elect another leader between two heartbeats (P17).
   const intervalMs = s.cutOff ? ISOLATED_HEARTBEAT_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
-  // Add the interval to the due time, not to the current time: a tick is handled slightly late, and the next heartbeat
-  // would then be due just after the next tick and miss it.
+  // Add the interval to the due time, not to the current time. Ticks are handled slightly late. Counted from now, the
+  // next heartbeat would be due just after the next tick, and so would wait for the tick after that.
   s.heartbeatDueMs = Math.max(s.heartbeatDueMs + intervalMs, s.nowMs);
   sendDueHeartbeats(s);
   askForLease(s);

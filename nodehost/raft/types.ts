@@ -11,7 +11,7 @@ import type { ConfigChange, Membership } from "../../shared/types/membership.js"
 
 export type RaftRole = "follower" | "preCandidate" | "candidate" | "leader";
 
-/** When a leader promotes a non-voting member to voter automatically. */
+/** The conditions under which a leader automatically promotes a non-voting member to voter. */
 export interface PromotionPolicy {
   /**
    * The member counts as caught up if it lags by at most this many entries at the end of a catch-up round, in which it
@@ -27,6 +27,7 @@ export interface PromotionPolicy {
   readonly timeoutMs: number;
 }
 
+/** The settings of lease reads, which let a leader serve reads without a heartbeat round (lease.ts). */
 export interface LeaseConfig {
   /** Maximum relative error of any member's clock rate, from 0 to below 1. */
   readonly clockDriftRatio: number;
@@ -113,7 +114,8 @@ export interface RaftStart {
   /**
    * Last index that an on-disk state machine already contains; 0 if the state machine is not of that kind. This index
    * is committed even if the saved commit index is lower. A leader that used the lower commit index could not stream
-   * the state machine's state to a follower, and might need that follower to commit anything.
+   * the state machine's state to a follower, because that state would be ahead of its commit index. And without that
+   * follower, it might be unable to commit anything.
    */
   readonly held: Index;
   /** First index in the log, and the term of the entry before it. */
@@ -126,6 +128,7 @@ export interface RaftStart {
   readonly snapshot: SnapshotMeta | undefined;
 }
 
+/** Everything that is needed to create the Raft core of one replica. */
 export interface RaftDeps {
   readonly config: RaftConfig;
   readonly start: RaftStart;
@@ -164,7 +167,10 @@ export interface ReadState {
 
 export type DropReason = "noLeader" | "notMember" | "witness" | RefusalReason;
 
-/** Requests that this replica certainly did not append. The client may retry them. */
+/**
+ * A report of `count` requests, from `firstKey` on, that this replica certainly did not append. The client may retry
+ * them.
+ */
 export interface Dropped {
   readonly kind: "propose" | "readIndex";
   readonly firstKey: RequestKey;
@@ -187,8 +193,8 @@ export type TransferRefusal = "notLeader" | "busy" | "invalidTarget";
 export interface TransferResult {
   readonly target: ReplicaId;
   /**
-   * done: another replica leads, usually the target, but another member may have won the election. aborted: this
-   * replica is still or again the leader and accepts proposals.
+   * "done" means that another replica leads. That is usually the target, but another member may have won the election.
+   * "aborted" means that this replica is still or again the leader, and accepts proposals.
    */
   readonly outcome: "done" | "aborted";
   /** Only set if the transfer was aborted. */
@@ -207,9 +213,9 @@ export type PromotionRefusal = "notLeader" | "notNonVoting" | "busy";
 export interface PromotionResult {
   readonly replicaId: ReplicaId;
   /**
-   * undefined: the member is a voter. memberChanged: the member was removed. refused: the state machine refused the
-   * membership change. leaderChanged: this replica lost its leadership; the change can still take effect if it was
-   * appended.
+   * Why the promotion has failed; undefined if the member is now a voter. "memberChanged" means that the member was
+   * removed. "refused" means that the state machine refused the membership change. "leaderChanged" means that this
+   * replica lost its leadership; the change can still take effect if it was appended.
    */
   readonly reason: "timeout" | "leaderChanged" | "memberChanged" | "refused" | undefined;
   /** Log index of the membership change; 0 if it was not appended. */
@@ -261,6 +267,7 @@ export interface Output {
  */
 export type MemberHostLiveness = "watching" | "heard" | "silent";
 
+/** A leader's view of the replication to one other member. */
 export interface PeerStatus {
   readonly replicaId: ReplicaId;
   readonly match: Index;

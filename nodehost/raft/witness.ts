@@ -17,9 +17,9 @@ export function lastSendableIndex(s: RaftState, peer: Progress): Index {
 }
 
 /**
- * Highest index that this leader may commit in a shard with witnesses. It commits its own removal only when another
- * voter has its whole log. Otherwise entries that only the leader and a witness have would be lost with the leader. The
- * log does not grow in the meantime.
+ * Highest index that this leader may commit in a shard with witnesses. The limit matters only while the leader is
+ * removing itself: it commits its own removal only when another voter has its whole log. Otherwise entries that only
+ * the leader and a witness have would be lost with the leader. The log does not grow in the meantime.
  */
 export function maxCommitIndex(s: RaftState): Index {
   const removalAt = s.membership.witnesses.size === 0 ? 0 : pendingSelfRemovalIndex(s);

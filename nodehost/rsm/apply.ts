@@ -46,6 +46,7 @@ const PREFETCH_BYTES_MAX = 128 * 1024;
 const COST_WEIGHT = 0.3;
 type BatchUpdate = (entries: readonly SmEntry[]) => readonly Result[] | Promise<readonly Result[]>;
 
+/** Applies the committed entries of one replica to its state machine, membership and client sessions. */
 export class Applier {
   /** Client sessions at `applied`, except while an update is in flight. */
   readonly sessions: SessionTable;
@@ -137,8 +138,8 @@ export class Applier {
   }
 
   /**
-   * Halts the state machine if the error reports damaged data and the replica can continue without it. Returns true
-   * then.
+   * Halts the state machine if the error reports damaged data and the replica can continue without it. Returns true if
+   * it has halted the state machine.
    */
   haltsFor(error: unknown): boolean {
     if (this.disk === undefined || !isDamage(error) || !this.#halts(error)) return false;
@@ -226,8 +227,8 @@ export class Applier {
   }
 
   /**
-   * Fails the replica because its state machine's data comes from another log: `open` returned the index of an entry
-   * that is never passed to a state machine.
+   * Fails the replica because its state machine's data comes from another log. The evidence is the index that `open`
+   * returned: in this log, the entry at that index is one that is never passed to a state machine.
    */
   #failForOtherLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
@@ -272,9 +273,10 @@ export class Applier {
   /**
    * Takes consecutive application entries that are likely to fit into the budget, at least one.
    *
-   * A batch must have the same effect as applying its entries one by one, because replicas cut their batches differently.
-   * In memory, a large result can evict the session of the next entry, so an entry with a session is a batch of its own.
-   * On disk, results evict no sessions, so entries of different sessions cannot affect each other.
+   * A batch must have the same effect as applying its entries one by one, because replicas cut their batches
+   * differently. With an in-memory state machine, a large result can evict the session of the next entry, so an entry
+   * with a session is a batch of its own. With an on-disk state machine, results evict no sessions, so entries of
+   * different sessions cannot affect each other.
    */
   #takeBatch(deadline: TimeMs): readonly Entry[] {
     const affordable = (deadline - this.#options.now()) / Math.max(this.#entryCostMs, 1e-6);
@@ -351,7 +353,7 @@ export class Applier {
       const entry = defined(entries[i], "an entry per result");
       const result = defined(results[i], "a result per entry");
       if (entry.session !== undefined) {
-        // Later entries change the table only now, because a partial update may leave them unapplied.
+        // `begin` has run only for the first entry. Later ones wait until now: a partial update may not apply them.
         if (i > 0) this.sessions.begin(entry.session, entry.index);
         this.sessions.record(entry.session, result);
       }
@@ -365,8 +367,8 @@ export class Applier {
   }
 
   /**
-   * Applies a no-op, metadata or config change entry. The state machine does not see these entries, but its state is
-   * hashed at an entry from `markState`.
+   * Applies a no-op, metadata or config change entry. The state machine does not see these entries. But at a no-op that
+   * `markState` has appended, its state is hashed, so that replicas can be compared (state-checks.ts).
    */
   #applyInternal(entry: Entry): Promise<void> | undefined {
     this.#queue.take();
@@ -401,8 +403,8 @@ export class Applier {
   }
 
   /**
-   * Hashes the state at an entry from `markState`. Skips that if an on-disk state machine is already past the entry,
-   * because it then has the state of a later index.
+   * Hashes the state at a no-op entry that `markState` has appended to compare replicas. Skips that if an on-disk state
+   * machine is already past the entry, because it then has the state of a later index.
    */
   #hashAtMark(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;

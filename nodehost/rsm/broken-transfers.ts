@@ -28,7 +28,7 @@ export class BrokenTransfers {
 
   /**
    * Hands the partial file over to the caller, if it belongs to the file that `meta` announces and the sender can
-   * continue.
+   * resume the transfer. Otherwise the partial file is removed.
    */
   async take(replica: string, meta: SnapshotMeta, canResume: boolean): Promise<BrokenTransfer | undefined> {
     const kept = this.#kept.get(replica);

@@ -8,7 +8,10 @@ const METHODS = {
   onDisk: ["open", "update", "lookup", "sync", "prepareSnapshot", "saveSnapshot", "recoverFromSnapshot", "close"],
   concurrent: ["update", "lookup", "prepareSnapshot", "saveSnapshot", "recoverFromSnapshot", "close"],
 } as const;
-/** The kinds of state machine, ordered so that each kind has all the methods of the kinds after it. */
+/**
+ * The kinds of state machine, ordered so that each kind has all the methods of the kinds after it. So the first kind
+ * whose methods a state machine has is the most specific one.
+ */
 const KINDS_BY_METHODS = ["onDisk", "concurrent", "memory"] as const;
 
 /** Names of the methods that `kind` requires and `machine` lacks. */
@@ -17,9 +20,9 @@ export function missingMethods(kind: StateMachineWithKind["kind"], machine: unkn
 }
 
 /**
- * Checks that a state machine has the methods of its kind. Throws DL_ERR_APP_INVALID if it cannot even start. Any other
- * mismatch only returns a warning, because the state machine runs until the missing method is needed, which never
- * happens in some programs.
+ * Checks that a state machine has the methods of its kind. Throws DL_ERR_APP_INVALID if it cannot even start. For any
+ * other mismatch it only returns a warning. Such a state machine runs until the missing method is needed, and some
+ * programs never need it.
  */
 export function checkStateMachineMethods({ kind, machine }: StateMachineWithKind): string | undefined {
   const missing = missingMethods(kind, machine).filter(

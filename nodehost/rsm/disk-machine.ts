@@ -62,8 +62,9 @@ export class OnDiskStateMachineManager {
   }
 
   /**
-   * Makes the state machine hold the state of the recorded snapshot durably; afterwards `shrink` may be called.
-   * `source` is the snapshot's payload and is always read to its end, to verify its checksums.
+   * Makes the state machine hold the state of the recorded snapshot durably; afterwards `shrink` may be called to
+   * remove the snapshot's payload. `source` is the snapshot's payload and is always read to its end, to verify its
+   * checksums.
    */
   async recover(meta: SnapshotMeta, source: GuardedSource, signal: AbortSignal): Promise<void> {
     const { machineIndex, shrunk } = await this.#describe(meta);
@@ -76,7 +77,7 @@ export class OnDiskStateMachineManager {
       return;
     }
     await source.finish();
-    // The state machine already has this state, but maybe not durably, and the log entries that led to it are gone.
+    // The state machine has this state already, but maybe not durably. Sync: the log entries that led to it are gone.
     await this.sync();
   }
 

@@ -62,8 +62,9 @@ export class DiskProgress {
   }
 
   /**
-   * Returns the `machineIndex` to record in a snapshot at `applied`. After a start, `applied` may be below the index
-   * that the state machine already contains.
+   * Returns the index of the state machine's last entry, to be recorded as `machineIndex` in a snapshot at `applied`.
+   * The result is at most `applied`. That limit matters after a start, when `applied` may be below the index that the
+   * state machine already contains.
    */
   checkpointIndex(applied: Index): Index {
     return Math.min(this.#given, applied);

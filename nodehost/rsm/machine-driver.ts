@@ -14,9 +14,9 @@ import type { StateMachineWithKind } from "./types.js";
 
 export const NEVER_ABORTED_SIGNAL: AbortSignal = new AbortController().signal;
 /**
- * Only the start of a snapshot is fed in tiny chunks. That splits every kind of field, without making a state machine
- * that writes each chunk to a file take minutes. The size of later chunks is a prime, so that they split records
- * anywhere.
+ * Only the first `SMALL_CHUNKS_BYTES` of a snapshot are fed in tiny chunks. That is enough to split every kind of
+ * field. With tiny chunks throughout, a state machine that writes each chunk to a file would take minutes. The size of
+ * later chunks is a prime, so that they split records anywhere.
  */
 const SMALL_CHUNKS_BYTES = 512;
 const LATER_CHUNK_BYTES = 1_021;
@@ -84,7 +84,8 @@ export class StateMachineTestDriver {
   #clockAheadMs: number | undefined;
 
   /**
-   * Each replica overwrites used commands with a different byte, so state machines that keep a view of `cmd` diverge.
+   * `replicaId` chooses the byte with which commands are overwritten after use. That byte differs between replicas, so
+   * state machines that wrongly keep a view of `cmd` diverge.
    */
   constructor(machine: StateMachineWithKind, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
@@ -220,7 +221,7 @@ export class StateMachineTestDriver {
         return Reflect.construct(target, given, newTarget);
       },
     });
-    // Serializers recognise a date by `constructor === Date`.
+    // Serializers recognise a date by `constructor === Date`, so `constructor` must point to the proxy too.
     const { constructor: realConstructor } = RealDate.prototype;
     if (realConstructor === RealDate) RealDate.prototype.constructor = globalThis.Date;
     try {

@@ -27,6 +27,7 @@ import {
   targetOf,
 } from "../../shared/types/membership.js";
 
+/** The result of applying a membership change: the new membership, or the reason for a refusal. */
 export interface ConfigChangeOutcome {
   /** The membership after the entry: the given object itself if the change was refused. */
   readonly membership: Membership;

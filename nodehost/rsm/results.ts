@@ -52,7 +52,8 @@ export function hashProblem(hash: unknown): string | undefined {
 }
 
 /**
- * Describes a result of `open` that is not even a number. That is a bug in the state machine, and no sign of lost data.
+ * Describes the problem if a state machine's `open` has returned something other than a number; undefined otherwise.
+ * Such a result is a bug in the state machine, and no sign of lost data.
  */
 export function openResultProblem(index: unknown): string | undefined {
   if (typeof index === "number") return undefined;

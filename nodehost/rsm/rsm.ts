@@ -50,7 +50,10 @@ import {
 const DISK_FULL_RETRY_MS = 1_000;
 
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
-/** How a restore is retried and throttled. Empty for the restore at a replica's start, which is neither. */
+/**
+ * How a restore is retried and throttled. Empty for the restore at a replica's start, which is neither retried nor
+ * throttled.
+ */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
 /** Errors for a lack of file descriptors or memory. They do not mean that the state machine's data is damaged. */
@@ -209,8 +212,8 @@ export class Rsm implements ReplicaStateMachine {
       this.queries += 1;
       try {
         const found = machine.lookup(query);
-        // Copy the answer, because it is sent later, when a view of the state may have changed. State machines with
-        // partial updates are built in, and return no such views.
+        // Copy the answer, because it is sent later, and it may be a view of state that changes meanwhile. Only
+        // built-in state machines have `partialUpdate`, and they return no such views.
         const answer = machine.partialUpdate === undefined ? copyAnswer(found) : found;
         return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
       } catch (error) {
@@ -413,8 +416,8 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Wraps a snapshot sink so that it yields to other work after each write. It is not used for the kind "memory", whose
-   * updates wait until the snapshot ends.
+   * Wraps a snapshot sink so that it yields to other work after each write. It is not used for state machines of the
+   * kind "memory": their updates wait until the snapshot ends, so yielding would make them wait longer.
    */
   #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
     const { slicer } = this.#options;
@@ -455,8 +458,8 @@ export class Rsm implements ReplicaStateMachine {
       this.#refuseIfDown();
       if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
       signal.throwIfAborted();
-      // The state machine's state is ahead of the applied membership and sessions, so they would not match in a
-      // snapshot.
+      // During a replay, an on-disk state machine is ahead of the applied membership and sessions. They would not match
+      // its state in a snapshot.
       if (this.#isReplaying) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
       const header = { ...this.#newHeader(), disk: this.#diskSnapshot(false) };
       const sessions = this.#applier.sessions.encode();

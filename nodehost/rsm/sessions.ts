@@ -48,12 +48,13 @@ export interface SessionView {
   readonly registeredAt: Index;
   readonly respondedTo: number;
   /**
-   * The stored results, keyed by series id, in the order in which they were applied. A value is undefined if the entry
-   * was applied, but its result is lost.
+   * The stored results, in the order in which they were applied. The key is the series id: the number that the client
+   * has given to a proposal and all its retries. A value is undefined if the entry was applied, but its result is lost.
    */
   readonly results: ReadonlyMap<number, Result | undefined>;
 }
 
+/** The bounds of a shard's session table: sessions, results per session, and bytes of all results. */
 export interface SessionLimits {
   readonly sessionsMax: number;
   readonly resultsMax: number;
@@ -95,6 +96,7 @@ const DEFAULT_LIMITS: SessionLimits = {
   resultsMayBeLost: false,
 };
 
+/** The client sessions of one shard, which ensure that a retried proposal is applied only once. */
 export class SessionTable implements SessionAges {
   readonly #limits: SessionLimits;
   /** In order of last use, least recently used first. */
@@ -235,7 +237,7 @@ export class SessionTable implements SessionAges {
     this.#sessions.set(session.clientId, session);
   }
 
-  /** Drops the results up to `series`, which the client has received. */
+  /** Drops the results of the proposals numbered up to `series`, which the client has received. */
   #respond(session: Session, series: number): void {
     if (series <= session.respondedTo) return;
     session.respondedTo = series;

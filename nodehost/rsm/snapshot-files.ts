@@ -177,6 +177,7 @@ export class FileCollector implements SnapshotFiles {
   }
 }
 
+/** Returns the total size of a snapshot's external files. */
 export function totalBytes(files: readonly ExternalFile[]): number {
   return files.reduce((sum, file) => sum + file.sizeBytes, 0);
 }

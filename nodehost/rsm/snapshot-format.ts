@@ -61,8 +61,8 @@ const END_MAGIC = new TextEncoder().encode("DLSNPEND");
 /** Additional content of the snapshot of an on-disk state machine. */
 export interface DiskSnapshot {
   /**
-   * Index of the last entry that the state machine received. It is below the snapshot's index if entries without a
-   * command follow, such as no-ops.
+   * Index of the last entry that was given to the state machine. It is below the snapshot's index if the entries after
+   * it have no command for the state machine, as with no-ops.
    */
   readonly machineIndex: Index;
   /** True if the file has no payload, because the state machine durably contains all entries up to `machineIndex`. */
@@ -198,7 +198,7 @@ export function sealSnapshotBlock(block: Uint8Array, ordinal: number, crc32: Crc
 export interface SnapshotTrailer {
   readonly blockCount: number;
   readonly payloadBytes: number;
-  /** crc of the block crcs, each as u32, chained. */
+  /** A CRC over the CRCs of all blocks in their order, each taken as a u32. */
   readonly blocksCrc: number;
 }
 

@@ -14,6 +14,7 @@ import { SnapshotWriter } from "./snapshot-writer.js";
 import type { OnDiskStateMachine, SnapshotSink } from "./state-machine.js";
 import type { SnapshotStream, StateMachineWithKind } from "./types.js";
 
+/** The methods of a state machine that are needed to stream its snapshot while updates continue. */
 export type StreamableStateMachine = Pick<OnDiskStateMachine, "prepareSnapshot" | "saveSnapshot">;
 
 /**

@@ -105,7 +105,10 @@ export class SnapshotWriter implements SnapshotSink {
   }
 }
 
-/** Builds a block: space for the header, the form byte, then the payload, compressed only if that is shorter. */
+/**
+ * Builds a block: space for the header, one byte that says whether the payload is compressed, then the payload,
+ * compressed only if that is shorter.
+ */
 function compressed(plain: Uint8Array): Uint8Array {
   const payload = plain.subarray(SNAPSHOT_BLOCK_HEADER_BYTES);
   const packed = compress(payload);

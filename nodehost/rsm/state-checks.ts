@@ -10,7 +10,9 @@ import { LazyMap } from "../../shared/lazy-map.js";
 import { type Entry, EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 
-/** The command of the no-op entry that `markState` appends. */
+/**
+ * The command of the no-op entry that `markState` appends. Every replica hashes its state when it applies this entry.
+ */
 export const STATE_HASH_COMMAND: Uint8Array = Uint8Array.of(1);
 
 /** Number of recent `markState` entries whose hashes are kept. */

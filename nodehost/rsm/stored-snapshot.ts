@@ -28,6 +28,7 @@ const CODE = "DL_ERR_LOGDB_CORRUPT";
  */
 const LOAD_BYTES = 1024 * 1024;
 
+/** Identifies one stored snapshot, and provides the file access with which to read it. */
 export interface StoredSnapshotLocation {
   readonly files: Files;
   readonly crc32: Crc32;

@@ -29,6 +29,7 @@ import type {
   StateMachine,
 } from "./state-machine.js";
 
+/** An application's state machine, tagged with the interface that it implements. */
 export type StateMachineWithKind =
   | { readonly kind: "memory"; readonly machine: StateMachine }
   | { readonly kind: "concurrent"; readonly machine: ConcurrentStateMachine }
@@ -59,6 +60,7 @@ export interface RsmSink {
   onMachineError?(method: string, error: unknown): void;
 }
 
+/** The options of `Rsm`, the manager of one replica's replicated state machine. */
 export interface RsmOptions {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -161,8 +163,8 @@ export interface ReplicaStateMachine {
   readonly isSnapshotting?: boolean;
   /**
    * True if an update is in flight, and a new instance of the state machine could safely start without waiting for it.
-   * That excludes on-disk state machines, whose instances would share a directory, and state machines in workers, which
-   * might share the blocked thread.
+   * It is false for an on-disk state machine, because both instances would share a directory. It is also false for a
+   * state machine in a worker, because the new instance might get the same blocked thread.
    */
   readonly isReplaceable?: boolean;
   /** Set once the state machine's data was found damaged. */

@@ -24,6 +24,9 @@ import {
 
 export type WitnessOptions = Omit<RsmOptions, "machine" | "store" | "sessionLimits">;
 
+/**
+ * Takes the place of the replicated state machine (`Rsm`) in a witness. It tracks only membership and applied index.
+ */
 export class WitnessRsm implements ReplicaStateMachine {
   readonly onDisk = false;
   readonly enqueuedBytes = 0;

@@ -22,8 +22,8 @@ export interface MethodRunCounts {
 }
 
 /**
- * The size of the table of hot keys. An object with more than 1 / `COUNTED_KEYS` of its replica's runs is sure to be in
- * it.
+ * The size of the table of hot keys, which counts the runs of the busiest objects. An object with more than 1 /
+ * `COUNTED_KEYS` of its replica's runs is sure to be in the table.
  */
 const COUNTED_KEYS = 64;
 

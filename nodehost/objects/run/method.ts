@@ -33,7 +33,7 @@ export interface Method {
   readonly schemas: readonly ArgumentSchema[] | undefined;
 }
 
-/** What a method runs for: either a call, which has no `kind`, or a task, which has no `caller`. */
+/** The reason why a method runs: either a call or a task. A call has no `kind`, and a task has no `caller`. */
 export type Invocation =
   | (Pick<EffectCallMessage, "key" | "args" | "from"> & {
       readonly kind?: undefined;
@@ -45,9 +45,9 @@ export type Invocation =
 export interface MethodTarget {
   readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
-  /** The object before the commands of this outcome. */
+  /** The object as it is stored, before any of the commands that share this outcome have run. */
   readonly stored?: StoredObject | undefined;
-  /** The time at which the object has expired, while its overdue timers run. */
+  /** The time at which the object has expired. It is set while the overdue timers of the expired object run. */
   readonly expiredMs?: number | undefined;
   /** Returns the object's state. May throw, because it can run the application's `initial` or `migrate`. */
   state(definition: ObjectDefinition): StateContainer;
@@ -77,7 +77,10 @@ export interface RunResult {
   sentBytes: number;
   startedBytes: number;
   taskChanges: TaskChange[] | undefined;
-  /** True if the run has set a timer, started an effect or sent an ask, so that a task will come back to the object. */
+  /**
+   * True if the run has set a timer, started an effect or sent an ask (a message that expects a reply). In each case, a
+   * task will later come back to the object.
+   */
   isAwaited: boolean;
 }
 
@@ -85,7 +88,10 @@ export interface RunResult {
 export interface Methods {
   /** Commands and queries by name, and the alarm under `ALARM`. */
   readonly named: ReadonlyMap<string, Method>;
-  /** `done` and `failed` of its effects, by the names of their tasks. Calls cannot reach them. */
+  /**
+   * The `done` and `failed` handlers of the type's effects, by task name, such as "charge.done". Calls cannot reach
+   * these handlers.
+   */
   readonly results: ReadonlyMap<string, Method>;
 }
 
@@ -119,7 +125,7 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
 
 /**
  * Returns `context.from` for a task: the type version under which the task was stored. Below feature level 4 tasks
- * store no version, so that of their object is used.
+ * store no version, so the version of the task's object is used instead.
  */
 export function storedVersionOfTask({ provenance }: Task, stored: StoredObject | undefined, current: number): number {
   return (provenance ?? stored)?.version || current;

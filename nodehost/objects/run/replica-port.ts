@@ -24,6 +24,7 @@ export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeou
 /** The default timeout of a call. */
 export const CALL_TIMEOUT_MS = 10_000;
 
+/** Returns the deadline and the abort signal of a call that arrived at `arrivedMs`. */
 export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions, arrivedMs: number): JobLimit {
   return { deadlineMs: arrivedMs + timeoutMs, signal };
 }
@@ -42,7 +43,7 @@ export interface ObjectPeers {
   watch?(shardId: ShardId, query: Uint8Array, options: CallOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** One replica of an object shard. */
+/** The interface through which the code that runs objects uses one local replica of an object shard, and its host. */
 export interface ReplicaPort {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly shardId: ShardId;
@@ -53,9 +54,12 @@ export interface ReplicaPort {
   time(): number;
   /** The feature level that all replicas of the shard are known to support. */
   level(): number;
-  /** Tells the host that the shard has reached a feature level, so that no older version opens the data directory. */
+  /**
+   * Tells the host that the shard has reached a feature level, so that no older version of Drumline opens the data
+   * directory.
+   */
   keepLevel(level: number): void;
-  /** False while the host waits to learn the time of the deployment. */
+  /** False while the host's clock is unverified, because the host still waits to learn the time of the deployment. */
   knowsTime(): boolean;
   /** Throws an OpError if the state machine cannot be read, for example while it restores a snapshot. */
   checkReadable(): void;

@@ -10,6 +10,7 @@ import { NEVER_MS } from "../state/task-store.js";
 
 type RandomInts = Pick<Random, "int">;
 
+/** The shortest and the longest delay before a retry. */
 export interface Backoff {
   readonly minMs: number;
   readonly maxMs: number;
@@ -17,10 +18,11 @@ export interface Backoff {
 
 const TASK_BACKOFF: Backoff = { minMs: 1_000, maxMs: 3_600_000 };
 const EFFECT_BACKOFF: Backoff = { minMs: 1_000, maxMs: 300_000 };
-/** The longest pause of one step of backoff is this many times its shortest. */
+/** The range of the jitter: for a given number of failures, the longest pause is this many times the shortest. */
 const SPREAD = 1.5;
 /**
- * The jitter for a delay that an effect has requested with `RetryAfter`: up to this share is added, at most a minute.
+ * The jitter for a delay that an effect has requested with `RetryAfter`: up to `share` of that delay is added, but at
+ * most a minute.
  */
 const NAMED_JITTER = { share: 0.1, maxMs: 60_000 };
 
@@ -33,8 +35,8 @@ export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
 }
 
 /**
- * Returns the delay before a retry. It doubles with each earlier failure, and never leaves the bounds: jitter usually
- * lengthens it, but at `maxMs` shortens it.
+ * Returns the delay before a retry. It doubles with each earlier failure, and never leaves the bounds. Jitter usually
+ * lengthens the delay. Once the delay has reached `maxMs`, jitter shortens it instead.
  */
 export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: RandomInts): number {
   const exactMs = backoffMs(minMs, maxMs, failures);

@@ -10,12 +10,15 @@ import type { ShardData } from "../state/shard-data.js";
 import { baseVersionOf, collectionOf, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { KeyGaps } from "../table/key-gaps.js";
 
-/** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
+/**
+ * Upper bounds for the overhead of one row and of one collection in a log entry. The row's value and the characters of
+ * its key are counted separately.
+ */
 const ROW_BYTES = 8;
 const COLLECTION_BYTES = 96;
 /**
- * The number of stored keys that a scan reads first. It is small, because a scan may abandon a page at its first key to
- * skip a range of deleted rows.
+ * The number of stored keys that a scan reads first. It is small, because the read may be wasted: if a page of keys
+ * begins in a range of deleted rows, the scan may abandon the page and skip that range.
  */
 const FIRST_PAGE_KEYS = 16;
 
@@ -32,6 +35,7 @@ interface Pending {
   last: number;
 }
 
+/** Read access to the collection rows that a shard has stored. */
 export type StoredRows = Pick<ShardData, "row" | "rowKeys">;
 
 export class RowDraft {

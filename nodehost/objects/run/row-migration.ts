@@ -38,7 +38,8 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
 
 /**
  * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4 rows store
- * no version and are assumed to have their object's, so the old rows would then pass for converted ones.
+ * no version and are assumed to have their object's version. Raising that version would make the old rows look as if
+ * they had been converted.
  */
 export function checkRowMigrationSupported(stored: StoredObject | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;

@@ -25,16 +25,16 @@ import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, reachableLevel } fr
 
 const ROUND_MS = 1_000;
 /**
- * The number of checks, one per `ROUND_MS`, that may find no new announcement before the leader drops a replica's
- * versions. Counting checks instead of time keeps a stalled leader or a lost quorum from ending the chance to roll
- * back.
+ * The leader checks once per `ROUND_MS` whether a replica has repeated the announcement of its type versions. After
+ * this many checks without a new announcement, the leader drops those versions, and newer code may migrate states.
+ * Checks are counted instead of time, so that a stalled leader or a lost quorum does not end the chance to roll back.
  */
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
  * How long the last replica with the old version keeps running commands when its host closes, before it withdraws its
- * announcement. If all hosts are being stopped, for example to roll back, the others are gone by then, and migrate
- * nothing.
+ * announcement and so lets the new version take over. The delay matters if all hosts are being stopped, for example to
+ * roll back: the hosts with the new version are gone by then, so they migrate no states.
  */
 const LINGER_MS = 2_000;
 /** The longest time that `withdraw` takes after the host's effects have ended. */
@@ -47,7 +47,10 @@ export class RunnerElection {
   #runnerJobs: readonly BackgroundJob[] = [];
   /** The latest term in which the state machine is known to have applied all entries of earlier terms. */
   #caughtUpTerm = -1;
-  /** Replicas that take precedence over this one as the runner, and replicas over which this one takes precedence. */
+  /**
+   * `#preferred` lists the replicas that take precedence over this one as the runner. `#standsInFor` lists the replicas
+   * over which this one takes precedence.
+   */
   #preferred: readonly number[] = [];
   #standsInFor: readonly number[] = [];
   /** How many checks have found each announcement unchanged, keyed by the announcement's log index. */
@@ -64,7 +67,10 @@ export class RunnerElection {
     return versionsOf(this.#replica.machine.definitions);
   }
 
-  /** Wakes these jobs whenever this replica may have become the runner, until `stop` stops them. */
+  /**
+   * Registers the jobs that only the runner does. They are woken whenever this replica may have become the runner, and
+   * `stop` stops them.
+   */
   drive(jobs: readonly BackgroundJob[]): void {
     this.#runnerJobs = jobs;
   }
@@ -112,8 +118,8 @@ export class RunnerElection {
   }
 
   get isRunner(): boolean {
-    // Fast path for followers, which ask after each entry with tasks. The error that `check` throws would cost more
-    // than applying that entry.
+    // Fast path for followers, which read `isRunner` after each entry with tasks. The error that `check` throws would
+    // cost more than applying that entry.
     if (this.#standsInFor.length === 0 && this.#replica.leader()?.leaderId !== this.#replica.machine.replicaId)
       return false;
     try {
@@ -148,8 +154,8 @@ export class RunnerElection {
 
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
-    // Ignore removed replicas. The announcement of a replica that was replaced during the rollout stays for as long as
-    // an old replica leads.
+    // Ignore removed replicas, whose announcements can linger. If a replica was replaced during the rollout, its
+    // announcement stays for as long as a replica with the old version leads.
     const others = [...announced.keys()].filter(
       (id) => id !== replicaId && !isInheritedReplicaId(id) && !this.#replica.wasRemoved(id),
     );
@@ -225,8 +231,8 @@ export class RunnerElection {
 }
 
 /**
- * True if code with versions `a` takes precedence over code with `b` as the runner: `a` can read all written states,
- * and `b` either cannot or is newer.
+ * True if code with versions `a` takes precedence over code with `b` as the runner. That needs two things. First, `a`
+ * can read all written states. Second, `b` either cannot read them all, or is newer than `a`.
  */
 function takesPrecedence(a: Versions, b: Versions, written: Versions): boolean {
   return !hasLower(a, written) && (hasLower(b, written) || (hasLower(a, b) && !hasLower(b, a)));

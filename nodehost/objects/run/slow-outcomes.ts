@@ -15,8 +15,8 @@ import type { ReplicaPort } from "./replica-port.js";
 const KEEP_MS = 60_000;
 const PAUSE_MS = 20;
 /**
- * Transient errors during an election. A proposal that a snapshot from the new leader has overtaken ends with a
- * timeout.
+ * Transient errors during an election. The timeout is among them, because a proposal ends with a timeout if a snapshot
+ * from the new leader overtakes it.
  */
 const TRANSIENT_CODES: readonly ErrorCode[] = [
   "DL_ERR_DROPPED",

@@ -1,8 +1,8 @@
 /**
- * Saves the effect attempts that a stopping host could not requeue in the log because their shard had no quorum, as
- * when all hosts are stopped together. The next start reports them. The file is only a hint: without it the attempts
- * count as failed, like those of a crashed host, and an item changes nothing unless the shard still has exactly this
- * attempt.
+ * A host that stops requeues its interrupted effect attempts through the log. That fails if their shard has no quorum,
+ * as when all hosts are stopped together. This module saves those attempts in a file, and the next start reports them.
+ * The file is only a hint. Without it the attempts count as failed, like those of a crashed host. An item of the file
+ * changes nothing unless the shard still has exactly this attempt.
  *
  * The file is JSON: an array of [shard, replica, task, number of the attempt, id of the effect].
  */

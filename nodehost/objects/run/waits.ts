@@ -24,8 +24,8 @@ export class WaitingCalls {
   }
 
   /**
-   * Resolves at the next `end(name)`, to the options with the remaining timeout. Rejects with an OpError that has the
-   * reason as its text. `calls` is the number of calls that wait together.
+   * Waits for the next `end(name)`, and then resolves to `options` with the timeout reduced to the time that remains.
+   * Rejects with an OpError that has `reason` as its text. `calls` is the number of calls that wait together.
    */
   add<Options extends CallOptions>(name: string, reason: string, options: Options, calls = 1): Promise<Options> {
     const env = this.#env;

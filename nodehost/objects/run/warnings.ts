@@ -28,7 +28,7 @@ export class Warnings {
 
 const FIRST_STRING = encodeRowKey("", "a key");
 
-/** One collection in one run of a command or query. */
+/** The collection that a warning is about, with the command or query that is using it. */
 export interface UsedCollection {
   readonly method: Method;
   readonly rows: RowDraft;
@@ -100,8 +100,9 @@ export class CollectionWarnings {
 }
 
 /**
- * False if a bound of `list` seems to have the wrong type: the collection has only number keys and the bound is a
- * string, or the reverse, or the bound is a string of digits and the listed keys include numbers.
+ * False if a bound of `list` seems to have the wrong type. There are three cases: the bound is a string and the
+ * collection has only number keys; the bound is a number and it has only string keys; or the bound is a string of
+ * digits and the listed keys include numbers.
  */
 function fitsKeys({ rows, name }: UsedCollection, bound: unknown, keys: readonly string[], isBound: boolean): boolean {
   const { size, last } = rows.head(name);

@@ -1,8 +1,9 @@
 /**
  * Kills the process if a command or query does not return. Such a call blocks the event loop, so the host could not
  * even say that it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to
- * stderr and kills the process, so that other hosts take over. A call is in no log, so it does not come back with a
- * restart. Alarms and messages do, so the thread also updates their marker (crash-marker.ts).
+ * stderr and kills the process, so that other hosts take over. A call is in no log, so it does not run again after a
+ * restart. Alarms and messages do run again, so the thread also records their hang in the crash marker
+ * (crash-marker.ts).
  *
  * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event
  * loop sends heartbeats. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
@@ -11,8 +12,8 @@ import { Worker } from "node:worker_threads";
 import { checkInterrupts } from "../../../shared/patches/interrupt.js";
 
 /**
- * The indexes of the int32 fields in the shared memory. From the byte offset `NamesAt` on follow the method names: each
- * a byte for its length, then UTF-8.
+ * The indexes of the int32 fields in the shared memory. `NamesAt` is not an index, but the byte offset at which the
+ * method names begin. Each name is one byte for its length, followed by UTF-8.
  */
 export const WatchdogField = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
 export const WATCHDOG_FIELD_COUNT = WatchdogField.NamesAt / 4;
@@ -21,12 +22,13 @@ export const CHECKS_PER_LIMIT = 10;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
+/** The `workerData` with which the watchdog thread is started. */
 export interface WatchdogData {
   readonly memory: SharedArrayBuffer;
   readonly limitMs: number;
   /** The file descriptor of the crash marker (crash-marker.ts). */
   readonly fd: number;
-  /** Whether the thread may use the inspector. */
+  /** Whether the thread may use Node's inspector to interrupt the blocked main thread. */
   readonly mayInterrupt: boolean;
 }
 
@@ -104,8 +106,8 @@ export class Watchdog {
 
   /**
    * Starts the watchdog thread. A thread runs the preloads in NODE_OPTIONS again, and a preload that listens on a port
-   * would fail and crash the process. So the thread starts without them, and gets them only if that fails: they may be
-   * needed to resolve its file.
+   * would fail and crash the process. So the thread first starts without the preloads. If that fails, it starts again
+   * with them, because they may be needed to resolve its file.
    */
   #start(mayInterrupt: boolean, hasPreloads = false): Worker {
     const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };

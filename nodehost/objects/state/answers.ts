@@ -24,15 +24,17 @@ export const SWEEP_MS = 10_000;
 /** Memory of a stored answer besides its value. */
 const ANSWER_BYTES = 200;
 /**
- * A client's first call whose deadline (`latestMs`) is further ahead than this is treated as having an idempotency key.
- * Clients that confirm their answers choose at most 270 s; an Idempotency-Key needs 300 s.
+ * A client's first call is treated as having an idempotency key if its deadline (`latestMs`) is further ahead than
+ * this. The value lies between the two kinds of deadline: clients that confirm their answers choose at most 270 s, and
+ * an Idempotency-Key needs 300 s.
  */
 const KEYED_MS = 285_000;
 /** Truncates a call's fingerprint to 30 bits, because V8 stores such a number without an allocation. */
 const FINGERPRINT_MASK = 2 ** 30 - 1;
 /**
  * Once stored answers exceed their memory budget, calls are refused for a client or object that uses more than `SHARE`
- * of the budget. Above 1.5 times the budget, so are those of a caller that uses more than `CALLER_SHARE`.
+ * of the budget. Above 1.5 times the budget, calls are also refused for a caller (with all its clients) that uses more
+ * than `CALLER_SHARE`.
  */
 const SHARE = 1 / 64;
 const CALLER_SHARE = 1 / 8;
@@ -44,8 +46,8 @@ interface Client {
   /** The stored answers, sorted by call number. Most calls arrive in this order, so an array is cheaper than a map. */
   answers: AnsweredCall[];
   /**
-   * For an idempotency key, the type and key of the object to which the memory of its answer is charged. "" for an
-   * ordinary client, which is charged itself.
+   * Says who is charged for the memory of the answers. If this record stands for an idempotency key, the called object
+   * is charged, and this is its type and key. For an ordinary client this is "", and the client itself is charged.
    */
   readonly object: string;
   bytes: number;
@@ -87,6 +89,7 @@ export interface ClientView extends Omit<Client, "answers" | "bytes"> {
   readonly answers: readonly AnsweredCall[];
 }
 
+/** A shard's stored answers, by caller and client, with the memory that they use. */
 export class Answers {
   /** The accounts by caller. The key `undefined` has the answers that are not bound to a caller. */
   readonly #accounts = new Map<string | undefined, Account>();
@@ -170,7 +173,10 @@ export class Answers {
     }
   }
 
-  /** Stores an answer, and drops those that the call confirms. `type` and `key` name the object that answered. */
+  /**
+   * Stores an answer, and drops the earlier answers whose receipt the client confirms with this call. `type` and `key`
+   * name the object that answered.
+   */
   store(call: AnsweredCall, { type, key }: Pick<ObjectCall, "type" | "key">): void {
     const account = this.#account(call.caller);
     let client = account.clients.get(call.client);
@@ -191,7 +197,7 @@ export class Answers {
     for (let next = answers[0]; next !== undefined && next.number <= call.confirmed; next = answers[++count]) {
       this.#charge(account, client, -sizeOf(next));
     }
-    // One call can confirm a whole burst, and each `shift` moves all elements of a long array.
+    // One call can confirm many answers. Remove them in one `splice`, since each `shift` moves a long array's elements.
     if (count === 1) answers.shift();
     else if (count > 1) answers.splice(0, count);
   }
@@ -280,9 +286,10 @@ function placeOf(number: number, answers: readonly AnsweredCall[]): number {
 }
 
 /**
- * Writes what `restore` reads: text name; from version 2 on u8 1, text caller and text object, or u8 0 if unbound;
- * varint confirmed, varint latest time; varint count, each: varint number, varint latest time, if bound varint
- * fingerprint, varint log index, answer (outcome.ts).
+ * Writes one client in the format that `restore` reads. First comes the text name. From version 2 on, a client that is
+ * bound to a caller then has u8 1, text caller and text object, and an unbound client has u8 0. Then come varint
+ * confirmed, varint latest time and the varint count of answers. Each answer has varint number, varint latest time,
+ * varint fingerprint (only if bound), varint log index, and the answer itself (outcome.ts).
  */
 export function writeClient(w: ValueWriter, client: ClientView, version: number): void {
   const { name, caller, object, confirmed, latestMs, answers } = client;
@@ -333,6 +340,7 @@ export function storedResult(
   return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
 }
 
+/** Throws if a call id is invalid. */
 export function checkId({ client, number, latestMs, confirmed }: CallId): void {
   const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
   if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;

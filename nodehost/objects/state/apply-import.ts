@@ -28,18 +28,19 @@ const RELEASED_TIMERS = 2048;
 /** How one outcome of an import is applied. */
 export interface ImportRule {
   /**
-   * If true, the object keeps its incarnation (stored-object.ts), and with it its effects and the replies it awaits.
+   * If true, the object keeps its incarnation, the id to which its tasks belong (stored-object.ts). So it also keeps
+   * its effects and the replies that it awaits.
    */
   readonly keepsWork?: boolean;
   /**
-   * If set, the object's timers, alarm and expiry do not fire until they are released, and this many further pages of
-   * timers follow.
+   * If set, the object's timers, alarm and expiry are suspended until a release entry is applied. The value is the
+   * number of pages of timers that the import has still to send.
    */
   readonly missingPages?: number | undefined;
   /**
-   * If set, the outcome is applied only if the object still has this many timers (`countTimers`). The revision is not
-   * enough: a timer that only sends a message fires without changing it, and the import would then set that timer
-   * again.
+   * If set, the outcome is applied only if the object still has this many timers (`countTimers`). Comparing the
+   * object's revision is not enough: a timer that only sends a message fires without changing the revision. The import
+   * would then set that timer again, although it has fired.
    */
   readonly timerCount?: number | undefined;
 }
@@ -49,6 +50,7 @@ interface Readable {
   readonly tasks: Pick<TaskApplyContext["tasks"], "ownedBy" | "alarmOf">;
 }
 
+/** Builds the log entry that imports objects: their encoded `outcomes`, with one rule for each object. */
 export function importEntry(failure: FinalFailure, rules: readonly ImportRule[], outcomes: Uint8Array): Uint8Array {
   const w = writeFinalFailure(beginEntry(EntryKind.Import), failure).varint(rules.length);
   for (const { keepsWork = false, missingPages = -1, timerCount = -1 } of rules) {
@@ -58,12 +60,14 @@ export function importEntry(failure: FinalFailure, rules: readonly ImportRule[],
   return w.blob(outcomes).finish();
 }
 
+/** Builds the log entry that lets the suspended timers of these imported objects run. */
 export function releaseEntry(objects: readonly ObjectName[]): Uint8Array {
   const w = beginEntry(EntryKind.Release).varint(objects.length);
   for (const { type, key } of objects) w.text(type).text(key);
   return w.finish();
 }
 
+/** Builds the log entry that records how far an import has come. */
 export function progressEntry(id: string, progress: string): Uint8Array {
   return beginEntry(EntryKind.ImportProgress).text(id).text(progress).finish();
 }
@@ -128,8 +132,9 @@ function importOne(
 }
 
 /**
- * Replaces the state, rows and timers within the same incarnation. A due timer or an alarm that the outcome does not
- * change stays the same task, so it keeps its failures, and an expiry still waits for the effects of overdue timers.
+ * Replaces an object's state, rows and timers, but keeps its incarnation, the id to which its tasks belong. If the
+ * outcome does not change a due timer or the alarm, that task is kept instead of being created again. So the task keeps
+ * its count of failures, and an expiry still waits for the effects of overdue timers.
  */
 function update(
   state: TaskApplyContext,
@@ -171,7 +176,7 @@ function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number,
 }
 
 /**
- * Applies a release entry, which lets the timers, alarms and expiries run that an import has suspended. It stops after
+ * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. It stops after
  * about `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry. An object is released in one
  * step, so that its tasks run in time order. Only an object with very many timers needs several entries, which release
  * the earliest timers first.

@@ -65,8 +65,9 @@ function incarnationOf({ data }: TaskApplyContext, { type, key }: Named): number
 }
 
 /**
- * Derives the provenance (type version and id seed, see provenance.ts) for a task that was stored without one. The task
- * is assumed to have the version that its object had at the upgrade to feature level 4. Old messages get no seed.
+ * Derives the provenance for a task that was stored without one. A provenance is the type version under which a task
+ * was stored, and a seed for the ids that it generates (provenance.ts). The task is assumed to have the version that
+ * its object had at the upgrade to feature level 4. Old messages get no seed.
  */
 export function deriveLegacyProvenance(
   task: NewTask,
@@ -80,8 +81,8 @@ export function deriveLegacyProvenance(
 }
 
 /**
- * True if an outcome creates a timer or an effect, or sends an ask. These belong to an incarnation (stored-object.ts),
- * so the object must then have one.
+ * True if an outcome creates a timer or an effect, or sends an ask (a message that expects a reply). These are stored
+ * under the object's incarnation id (stored-object.ts), so the object must then have such an id.
  */
 export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
@@ -120,7 +121,10 @@ function cancelEffects({ tasks, timeMs }: TaskApplyContext, incarnation: number,
   }
 }
 
-/** Puts a message into the outbox. An ask records its sender's current incarnation, to which the reply is addressed. */
+/**
+ * Puts a message into the outbox. An ask, which expects a reply, also records the current incarnation id of the sending
+ * object (stored-object.ts). The reply is addressed to that incarnation.
+ */
 export function send(parts: TaskApplyContext, envelope: Envelope): void {
   const withProvenance =
     envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
@@ -149,7 +153,7 @@ export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
       parts.tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
-    // Leave the label out of the size, or replaying existing logs would fire fewer timers than before.
+    // The label must not count, or a replay of an existing log would fire fewer timers than its first run did.
     bytes += taskSizeBytes({ key, args });
     if (bytes >= FIRE_ENTRY_LIMITS.bytes) return;
   }
@@ -186,8 +190,9 @@ export function applyRepair(
 }
 
 /**
- * Applies the effect attempts that a replica has claimed or reports as ended. Any claim or report may be a duplicate,
- * or come from a replica that no longer owns the attempt.
+ * Applies a batch of claims and reports. A claim says that a replica runs an attempt of an effect, and a report says
+ * how an attempt has ended. Any claim or report may be a duplicate, or come from a replica that no longer owns the
+ * attempt.
  */
 export function applyAttemptBatch(parts: TaskApplyContext, { replicaId, claims, reports, stall }: AttemptBatch): void {
   if (stall !== undefined) parts.listener?.onStall(stall);

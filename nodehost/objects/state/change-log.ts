@@ -39,11 +39,14 @@ export const ItemKind = {
   Checksum: 0,
   /** The object was written or removed. */
   State: 1,
-  /** The object's timers were removed, as were the collections that `keys` names. */
+  /** The object was removed or replaced: it has lost its timers, and the collections that `keys` names. */
   Reset: 2,
   /** All rows of the collection `name` were removed. */
   Cleared: 3,
-  /** An import has replaced the collection's rows with rows that it uploaded ahead, which are too many to list. */
+  /**
+   * An import has replaced the collection's rows with rows that it uploaded in earlier entries. They are too many to
+   * list in the change log.
+   */
   Staged: 4,
   /** These rows of the collection were set or deleted. */
   Rows: 5,
@@ -53,6 +56,7 @@ export const ItemKind = {
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
 
+/** One decoded item of the change log. `kind` is an `ItemKind`. */
 export interface ChangeItem extends ObjectName {
   readonly kind: number;
   readonly name: string;
@@ -64,7 +68,10 @@ export interface ChangeItem extends ObjectName {
 
 /** The part of a change log that is stored in the snapshot header: its settings, offsets and newest items. */
 export interface ChangeLogHead {
-  /** Differs between the logs of different shards, and each time that a log is turned on. Children inherit it. */
+  /**
+   * Differs between the logs of different shards, and each time that a log is turned on. The children of a split
+   * inherit it.
+   */
   readonly id: number;
   readonly bornIndex: number;
   readonly bytesMax: number;
@@ -256,11 +263,12 @@ function readItem(r: ValueReader, start: number): ChangeItem | undefined {
   };
 }
 
+/** Builds the log entry that turns the change log on, or sets its size limit. A `bytesMax` of 0 turns it off. */
 export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {
   return beginEntry(EntryKind.ChangeLog).varint(bytesMax).varint(timeMs).text(nonce).finish();
 }
 
-/** Decodes the entry that turns the log on, as the head of the new log that it would create. */
+/** Decodes the entry that turns the change log on, and returns the head of the new, empty log that it would create. */
 export function readChangeLogEntry(r: ValueReader, bornIndex: number): ChangeLogHead {
   const [bytesMax, sinceMs, nonce] = [r.varint(), r.varint(), r.text()];
   r.end();

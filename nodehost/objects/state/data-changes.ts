@@ -26,6 +26,7 @@ import { bytesOfRow } from "./stored-object.js";
 /** An encoded key, and the value with one character per byte. An empty value deletes the row. */
 export type RowChange = readonly [key: string, value: string];
 
+/** The changes that one outcome makes to one collection of an object. */
 export interface CollectionChange {
   readonly name: string;
   readonly isCleared: boolean;
@@ -52,7 +53,10 @@ export interface IndexDeclareEntry extends IndexDeclaration {
   readonly checksums: readonly number[];
 }
 
-/** Replaces an index value that could not be calculated, and is followed by the reason. It sorts before all values. */
+/**
+ * This marker is stored in place of an index value that could not be calculated, and the reason follows it. The marker
+ * sorts before all real values.
+ */
 export const INDEX_FAILURE_MARKER = "!";
 
 /**
@@ -63,7 +67,10 @@ export interface IndexPage {
   readonly type: string;
   /** The key prefixes (`StoredIndex.start`) of the indexes that the values are for. */
   readonly starts: readonly string[];
-  /** The key range by which this page advances the index build. Absent if the build has already passed its objects. */
+  /**
+   * The key range by which this page advances the index build. Absent if the build is already past the objects of this
+   * page.
+   */
   readonly step?: Pick<LegacyIndexBuildPage, "from" | "next"> | undefined;
   readonly objects: readonly Omit<IndexBuildObject, "error">[];
 }
@@ -78,8 +85,8 @@ export interface DataChanges {
   /** The object was removed and made again, or replaced by an import. */
   readonly isReset: boolean;
   /**
-   * If true, a reset removes only the collections, and keeps the object's tasks. This flag is not encoded here, but in
-   * the `ImportRule` (apply-import.ts).
+   * If true, a reset (`isReset`) removes only the collections, and keeps the object's tasks. This flag is not encoded
+   * with the other fields: it comes from the `ImportRule` (apply-import.ts).
    */
   readonly keepsIncarnation?: boolean;
   readonly collections: readonly CollectionChange[];
@@ -107,7 +114,10 @@ export interface LegacyIndexBuildPage extends IndexDeclaration {
   readonly objects: readonly IndexBuildObject[];
 }
 
-/** The content of a `stage` entry: one part of the rows that an import uploads ahead of their object. */
+/**
+ * The content of a `stage` entry: one part of the rows that an import uploads before it writes the object to which they
+ * belong.
+ */
 export interface StagedRowsPart {
   readonly timeMs: number;
   readonly id: string;
@@ -118,6 +128,7 @@ export interface StagedRowsPart {
 const Flag = { Reset: 1, Versions: 2 } as const;
 const NO_DATA: DataChanges = { isReset: false, collections: [], indexed: undefined };
 
+/** Encodes an outcome's changes to collections and index values. */
 export function writeData(w: ValueWriter, { isReset, collections, indexed }: DataChanges = NO_DATA): void {
   const { version = 0, names = [], values = [], versions } = indexed ?? {};
   w.u8((isReset ? Flag.Reset : 0) | (versions === undefined ? 0 : Flag.Versions)).varint(collections.length);
@@ -130,6 +141,7 @@ export function writeData(w: ValueWriter, { isReset, collections, indexed }: Dat
   if (versions !== undefined) for (const own of versions) w.varint(own);
 }
 
+/** Decodes an outcome's changes to collections and index values. */
 export function readData(r: ValueReader): DataChanges {
   const flags = r.u8();
   const collections = r.items(readCollection);
@@ -170,6 +182,7 @@ export function readStringList(r: ValueReader): string[] {
   return r.items(() => r.text());
 }
 
+/** Builds the `fill` entry for one page of an index build at feature level 3. */
 export function legacyIndexBuildEntry({
   type,
   version,
@@ -197,6 +210,7 @@ export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
   return { ...head, next: r.text(), objects: r.items(object) };
 }
 
+/** Builds the log entry that declares the indexes of a type. */
 export function declareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
   const w = beginEntry(EntryKind.Declare).text(type).varint(version).varint(names.length);
   for (const [at, name] of names.entries())
@@ -213,6 +227,7 @@ export function readDeclareEntry(r: ValueReader): IndexDeclareEntry {
   return { type, version, names, versions, checksums: indexes.map(({ checksum }) => checksum) };
 }
 
+/** Builds the log entry with the index values of one page of objects. */
 export function indexPageEntry({ type, starts, step, objects }: IndexPage): Uint8Array {
   const w = writeStringList(beginEntry(EntryKind.IndexPage).text(type), starts).u8(Number(step !== undefined));
   if (step !== undefined) w.text(step.from).text(step.next);
@@ -237,6 +252,7 @@ export function recountEntry(type: string): Uint8Array {
   return beginEntry(EntryKind.Recount).text(type).finish();
 }
 
+/** Builds the log entry that uploads one part of an imported object's rows, before the object itself is written. */
 export function stageEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
   return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
 }
@@ -245,7 +261,10 @@ export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
   return { timeMs: r.varint(), id: r.text(), part: r.varint(), rows: r.items(readRow) };
 }
 
-/** Builds the entry that discards these staged rows of imports, and removes some unreferenced rows. */
+/**
+ * Builds the entry that discards these staged rows, which imports have uploaded in advance of their objects. The entry
+ * also removes some of the rows that nothing refers to anymore.
+ */
 export function sweepEntry(stagedIds: readonly string[]): Uint8Array {
   return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();
 }

@@ -41,8 +41,9 @@ import {
 } from "./stored-object.js";
 
 /**
- * Thresholds for `#fullness`. At `writes` the changes are committed to disk. At `waits`, applying further entries waits
- * for that commit.
+ * Thresholds for `#fullness`, which measures the unwritten changes as a fraction of what the shard may keep in memory.
+ * From `writes` on, the changes are committed to disk. From `waits` on, further entries are applied only after that
+ * commit.
  */
 const FULLNESS = { writes: 1, waits: 2 };
 /**
@@ -51,6 +52,7 @@ const FULLNESS = { writes: 1, waits: 2 };
  */
 const WORK_SHARE = 1 / 2;
 
+/** The options of an object state machine that keeps its tables on disk. */
 export interface DiskOptions extends MachineOptions {
   readonly directory: string;
   readonly cache: SlotCache;
@@ -80,7 +82,10 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #mirror: DiskMirror | undefined;
   #durableIndex = 0;
   #writing: Promise<void> | undefined;
-  /** True while the store has the tables of objects and rows. A retired shard discards them with its next write. */
+  /**
+   * True while the store has the tables of objects and rows. A retired shard (the parent of a finished split) discards
+   * them with its next write.
+   */
   #hasTables = true;
   /** The number of snapshots that are prepared but not saved yet. They read the file, so it must stay open. */
   #openViews = 0;
@@ -95,7 +100,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#options = options;
   }
 
-  /** The result of rewriting the file at startup, if it consisted mostly of free pages. */
+  /** The result of the rewrite that shrinks the LMDB file at startup, if the file consisted mostly of free pages. */
   get rewrite(): LmdbRewrite | undefined {
     return this.#disk?.rewrite;
   }

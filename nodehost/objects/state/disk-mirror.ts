@@ -70,8 +70,9 @@ export class DiskMirror {
   }
 
   /**
-   * Writes the differences between two lists, which are both sorted by number. A changed item is a different JavaScript
-   * object, and a new item has a higher number than all earlier ones.
+   * Writes the differences between two lists, which are both sorted by number. This relies on two facts: items are
+   * never changed in place, so a changed item is a different JavaScript object; and a new item has a higher number than
+   * all earlier ones.
    */
   #updateList<Item>(
     prefix: string,

@@ -36,7 +36,8 @@ const LENGTH_MAX = LIMITS.objectStateBytesMax;
 
 /**
  * Properties that make a proxy printable. `util.inspect` reads the proxy's target without calling the handler, and
- * calls the target's custom inspect function with the proxy. `console.dir` calls no such function, and prints the note.
+ * calls the target's custom inspect function with the proxy. `console.dir` calls no such function, so it prints the
+ * `note` property instead.
  */
 const PRINTED = {
   note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },
@@ -108,7 +109,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     const value = (from as Record<string | symbol, unknown>)[key];
     if (typeof value === "function" && Array.isArray(from)) return this.#fastArrayMethod(key) ?? value;
     if (typeof value !== "object" || value === null || typeof key === "symbol") return value;
-    // The key `__proto__` from a caller must not lead to the prototype of all objects of the host.
+    // Own keys only: if a caller passes `__proto__`, it must not reach the prototype that all JavaScript objects share.
     if (!Object.hasOwn(from, key)) return undefined;
     if (this.copy === undefined) {
       this.read ??= new Set();

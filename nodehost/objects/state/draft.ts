@@ -46,7 +46,10 @@ interface Copy {
   readonly before: Uint8Array;
 }
 
-/** A Date inside the copy of `parent[key]` that read-only code received, and its original time, to detect a change. */
+/**
+ * A Date that read-only code has received as part of its copy of `parent[key]`. `timeMs` is the Date's original time,
+ * which is compared later to detect a change.
+ */
 interface ReadDate {
   readonly date: Date;
   readonly timeMs: number;
@@ -268,7 +271,8 @@ export class Draft implements DraftNodeOwner {
 
   /**
    * Returns, for each element of the new array, its index in the old array, or -1 if it is new or has moved far. The
-   * indexes strictly increase, so a state never grows by more than the size of its changes.
+   * indexes strictly increase, so no old element is copied twice. A state therefore never grows by more than the size
+   * of its changes.
    */
   #sources(original: readonly unknown[], copy: readonly unknown[]): number[] {
     const moved = original.length - copy.length;

@@ -1,21 +1,27 @@
 /**
- * Bounds the memory of a shard's unfinished effects, including results that wait for `done`. Each object also has its
- * own limit. Above the shard's budget, the largest users are refused first: objects, then effects of one name, and
- * everything only at twice the budget.
+ * Bounds the memory of a shard's unfinished effects, including results whose `done` handler has yet to run. Each object
+ * also has its own limit. Above the shard's budget, the largest users are refused first: objects, then effects of one
+ * name, and everything only at twice the budget.
  */
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
- * Above the budget, an object that uses more than this is refused. The value does not shrink with the budget, so that
- * small users are refused last.
+ * While the shard's effects exceed their memory budget, new effects are refused for an object whose effects use more
+ * than this. The value does not shrink with the budget, so that small users are refused last.
  */
 const LARGE_BYTES = 1024 * 1024;
-/** Above 1.5 times the budget, an effect name that uses more than this fraction of the budget is refused. */
+/**
+ * Above 1.5 times the shard's budget, new effects are refused if the effects of the same name use more than this
+ * fraction of the budget.
+ */
 const EFFECT_SHARE = 1 / 4;
 /** No further attempt starts for an object, or an effect name, whose unprocessed results exceed these sizes. */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
 const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
-/** Tasks get higher limits than callers, so that a `done` can still start the next effect while callers are refused. */
+/**
+ * Tasks get higher limits than callers, so that an effect's `done` handler can still start the next effect while
+ * callers are refused.
+ */
 const TASK_FACTOR = 1.25;
 
 /** The limits that decide whether one command may start effects. */

@@ -84,6 +84,7 @@ export const EntryKind = {
   ImportProgress: 34,
 } as const;
 
+/** The kinds of entries that consist of the outcomes of commands (outcome.ts). */
 export const OUTCOME_KINDS: readonly number[] = [
   EntryKind.Outcomes,
   EntryKind.BoundOutcomes,
@@ -92,7 +93,7 @@ export const OUTCOME_KINDS: readonly number[] = [
   EntryKind.AlarmOutcomes,
 ];
 
-/** The feature level of a shard whose log has never raised it, and some later levels. */
+/** `FIRST_LEVEL` is the feature level of a shard whose log has never raised it. The next two are later levels. */
 export const FIRST_LEVEL: number = FEATURES.createKeyspace;
 export const LEVEL_3: number = FEATURES.objectsOf03;
 export const LEVEL_4: number = FEATURES.commandsOf04;
@@ -122,6 +123,7 @@ export function readKind(r: ValueReader): number {
   return r.u8();
 }
 
+/** Builds the log entry that delivers messages from the shard `fromShardId`. */
 export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
   const isPlain = messages.every(isLegacyMessage);
   const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
@@ -140,10 +142,12 @@ export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
   return w.finish();
 }
 
+/** Builds the log entry that announces a replica's object type versions. An empty map withdraws the announcement. */
 export function versionsEntry(replicaId: number, versions: Versions): Uint8Array {
   return writeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
 }
 
+/** Builds the log entry that raises the shard's feature level. */
 export function levelEntry(level: number): Uint8Array {
   return beginEntry(EntryKind.Level).varint(level).finish();
 }
@@ -154,6 +158,7 @@ export function readLevel(r: ValueReader): number {
   return level;
 }
 
+/** Builds the log entry that begins or ends a backup hold (holds.ts). */
 export function holdEntry(hold: BackupHold): Uint8Array {
   return writeHold(beginEntry(EntryKind.Hold), hold).finish();
 }
@@ -168,6 +173,7 @@ export function suspectEntry(taskId: number, processId: number): Uint8Array {
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }
 
+/** Builds the log entry that retries, stops or drops tasks, and removes objects (`applyRepair`). */
 export function repairEntry(
   tasks: readonly TaskResult[],
   removed: readonly Pick<Message, "type" | "key">[],

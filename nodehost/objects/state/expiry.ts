@@ -15,7 +15,9 @@ import { EXPIRY_LABEL, TaskKind } from "./task.js";
 import type { TaskStore } from "./task-store.js";
 import type { Timer } from "./timer-rows.js";
 
+/** Identifies an object by its type and key. */
 export type ObjectName = Pick<Message, "type" | "key">;
+/** Identifies a timer by the incarnation id of its object (stored-object.ts) and its label. */
 export type TimerName = Pick<Timer, "incarnation" | "label">;
 
 /** The parts of the state machine that tell whether an object has expired. */
@@ -39,8 +41,8 @@ export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
 }
 
 /**
- * Returns the object's expiry if it is due, otherwise undefined. Nothing expires while a restored keyspace is paused,
- * because such a keyspace exists to be read.
+ * Returns the object's expiry if it is due, otherwise undefined. A keyspace that was restored from a backup is paused
+ * until an operator resumes it. Nothing expires meanwhile, because such a keyspace exists to be read.
  */
 export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined, now: number): Expiry | undefined {
   const incarnation = stored?.refs?.incarnation ?? 0;
@@ -49,6 +51,7 @@ export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined,
   return expiry === undefined || expiry.dueMs > now || isPaused(machine) ? undefined : expiry;
 }
 
+/** Builds the log entry that turns these timers into tasks, if they are due at `timeMs`. */
 export function fireNamedEntry(timeMs: number, timers: readonly TimerName[]): Uint8Array {
   const w = beginEntry(EntryKind.FireNamed).varint(timeMs).varint(timers.length);
   for (const { incarnation, label } of timers) w.varint(incarnation).text(label);

@@ -22,6 +22,7 @@ export interface FinalFailure {
   readonly error: string;
 }
 
+/** An effect that never runs again, and is kept so that operators can inspect it. */
 export interface GivenUpEffect extends Message, FinalFailure {
   /** Increases in the order in which the effects were added. */
   readonly number: number;
@@ -44,7 +45,10 @@ export class GivenUpEffects {
   #expiryMs = Number.POSITIVE_INFINITY;
   #last: GivenUpEffect | undefined;
 
-  /** Oldest first. A shard's time advances only with its commands, so these may include expired ones. */
+  /**
+   * All stored effects, oldest first. They may include expired ones, because effects expire by the shard's time, which
+   * advances only with its commands.
+   */
   get stored(): GivenUpEffect[] {
     return [...this.#all.values()];
   }
@@ -106,8 +110,9 @@ export class GivenUpEffects {
   }
 
   /**
-   * Removes the oldest effect of the heaviest group, so that a flood of effects with one name evicts no others. Age
-   * breaks a tie, because the order of the groups differs after a snapshot is restored.
+   * Removes the oldest effect of the heaviest group, so that a flood of effects with one name evicts no others. If
+   * groups weigh the same, the oldest effect is removed. The order of the groups must not decide, because it differs on
+   * a replica that has restored a snapshot.
    */
   #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
     let victim = { weight: 0, number: 0, id: 0 };

@@ -11,6 +11,7 @@ import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 export const BackupHoldState = { Active: 0, Released: 1, Broken: 2 } as const;
 const REMEMBERED = 16;
 
+/** A period during a backup in which a shard refuses messages from other shards. `state` is a `BackupHoldState`. */
 export interface BackupHold {
   readonly id: string;
   /** The hold's deadline. From this time on, any replica may end the hold as `Broken`. */

@@ -83,8 +83,8 @@ export class ImportRows {
   }
 
   /**
-   * Adjusts an object's count of unanswered asks. The count never goes below 0: asks that were sent below feature level
-   * 8 were not counted, but their replies may still arrive.
+   * Adjusts an object's count of unanswered asks (messages that expect a reply). The count never goes below 0: asks
+   * that were sent below feature level 8 were not counted, but their replies may still arrive.
    */
   countAsks(incarnation: number, change: number): void {
     const count = this.openAsks(incarnation) + change;

@@ -19,6 +19,7 @@ import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 export const INDEX_SETS_PREFIX = "indexSets";
 const ENTRIES = "entries";
 
+/** One index of an object type, with the progress of its build. */
 export interface StoredIndex {
   readonly name: string;
   /** The explicit version of the index, or, if it has none (`isPlain`), the version of the object type. */
@@ -31,8 +32,8 @@ export interface StoredIndex {
   /** The object key at which the index build continues; undefined once the build is done. */
   readonly next: string | undefined;
   /**
-   * True if `find` may use the index. During a build, this is true only for an index that was converted from feature
-   * level 3 and is rebuilt to find the objects that it has left out.
+   * True if `find` may use the index. During a build this is false, with one exception: an index that was converted
+   * from feature level 3 stays usable while it is rebuilt to find the objects that it has left out.
    */
   readonly isReady: boolean;
   /** The number of objects that the index build has processed. */

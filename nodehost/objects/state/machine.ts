@@ -99,15 +99,18 @@ import { isEffectOrResult } from "./task.js";
 import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
-/** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
+/**
+ * The result of an entry that was applied in full. Otherwise `Result.value` is the number of outcomes that were
+ * rejected because they no longer fit the state, and `Result.data` has their positions.
+ */
 const ALL_APPLIED: Result = { value: 0 };
 /** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
 export const BACKUP_HOLD_RESULT: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
 /**
- * How replicas apply one kind of entry. Only `isUpkeep` may change after a release, because it affects which entries
- * are proposed, and not how they are applied.
+ * How replicas apply one kind of entry. Once a rule is released, only its `isUpkeep` may change, because that flag
+ * affects which entries are proposed, and not how they are applied.
  */
 interface EntryRule {
   /**
@@ -158,9 +161,9 @@ export interface MachineListener extends TaskListener {
 /** The heap overhead of each task, sent message and client with stored answers, on top of its counted size. */
 const WORK_HEAP_BYTES = 300;
 /**
- * Estimates the cost of replaying the log, in bytes. `outcomeBytes` is added for each outcome, and `coldBytes` if its
- * object had to be decoded or created, which makes an outcome ten times slower to apply. Higher values would shorten
- * restarts, but cause more snapshots.
+ * Estimates the cost of replaying the log, in bytes. `outcomeBytes` is added for each outcome. `coldBytes` is added too
+ * if the outcome's object had to be decoded or created, because that makes an outcome ten times slower to apply. Higher
+ * values would shorten restarts, but cause more snapshots.
  */
 const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
@@ -497,9 +500,9 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Clears a retired shard, but keeps its last message number. Otherwise, if a message delivery returned late, the
-   * `OutboxSender` would conclude that the shard was restored from a backup, and rewind the receiving shard's message
-   * number.
+   * Clears a retired shard (the parent of a finished split), but keeps its last message number. The response to a
+   * message delivery may still arrive. If the number were reset, the `OutboxSender` would conclude from that response
+   * that the shard was restored from a backup. It would then rewind the receiving shard's message number.
    */
   #dropObjects(): void {
     const { lastNumber } = this.#outbox;
@@ -722,7 +725,7 @@ export abstract class ShardMachine {
       givenUp: (r) => this.#givenUp.restore(r),
       ...loaders,
     });
-    // A disk may still have the tables of a shard that was retired just before a crash.
+    // A retired shard has no objects. Ignore the tables that its disk may still have after a crash.
     this.#restore(head, isRetired(head) ? memoryTables(this.#cache) : tables);
   }
 
@@ -736,8 +739,8 @@ export abstract class ShardMachine {
     this.#written = new Map(head.written);
     this.#announced = new Map(head.announced);
     this.#holds = head.holds;
-    // Keep only the crash suspects among this shard's tasks. After a split, a child's first snapshot also lists those
-    // of its sibling.
+    // Suspects are tasks that ran when a process crashed. Keep only this shard's own: after a split, a child's first
+    // snapshot also lists the suspects of its sibling.
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
     this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);
@@ -810,6 +813,7 @@ export abstract class ShardMachine {
   }
 }
 
+/** The state machine of an object shard that keeps its tables in memory. */
 export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
   /** @internal */
   readonly partialUpdate: PartialUpdate = {

@@ -19,6 +19,7 @@ import {
 } from "./task.js";
 import { taskSizeBytes } from "./task-store.js";
 
+/** A message in the outbox, with the number by which its receiver detects a duplicate. */
 export type SentMessage = Envelope & { readonly number: number };
 
 /** Message numbers are derived from the time, so that a shard that was restored from a backup never reuses one. */
@@ -69,7 +70,7 @@ function numbered(number: number, envelope: Envelope): SentMessage {
   return { kind, type, key, name, args, provenance, number, incarnation, label, asker, completion } as SentMessage;
 }
 
-/** About the time at which the message was sent, in milliseconds since 1970. */
+/** Returns the approximate time at which the message was sent, in milliseconds since 1970. */
 export function sentAtMs({ number }: SentMessage): number {
   return number / NUMBERS_PER_MS;
 }

@@ -27,6 +27,7 @@ import { type Envelope, isLegacyMessage, readEnvelope, readPlainMessage, writeEn
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
 
+/** The ways in which a run of a method can end: it returns, throws a `Refusal`, fails, or has wrong arguments. */
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
 /**
  * What an outcome does to the state: nothing, applies changes to it, replaces the whole state, or removes the object.
@@ -61,7 +62,7 @@ export interface CallResult {
 export interface Outcome {
   readonly type: string;
   readonly key: string;
-  /** The revision on which the first command ran; 0 if the object did not exist. */
+  /** The object's revision (the log index of its last change) when the first command ran; 0 if it did not exist. */
   readonly revision: number;
   /** Version of the definition that ran. */
   readonly version: number;
@@ -70,7 +71,7 @@ export interface Outcome {
   readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
-  /** The provenance of the new alarm. From feature level 4 on. */
+  /** The type version and id seed of the new alarm (provenance.ts). From feature level 4 on. */
   readonly alarmProvenance?: Provenance | undefined;
   /** Changes of collections and indexes. From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
@@ -87,7 +88,7 @@ type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
 /**
  * A call of an applied entry, with its answer. Like `StoredObject`, it is a class because V8 would pretenure an object
- * literal.
+ * literal: it would allocate every later one directly in the old generation of the heap.
  */
 export class AnsweredCall implements CallId {
   readonly client: string;
@@ -133,6 +134,7 @@ function kindFor({ calls, sent, alarmProvenance, data, taskChanges }: Outcome): 
   return calls[0]?.binding === undefined ? EntryKind.Outcomes : EntryKind.BoundOutcomes;
 }
 
+/** Encodes outcomes as one log entry, of the simplest kind that can hold all of them. */
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
   let kind: number = EntryKind.Outcomes;
   for (const outcome of outcomes) kind = Math.max(kind, kindFor(outcome));
@@ -255,8 +257,8 @@ export class EntryReader {
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
 
 /**
- * Applies one outcome, and may read its state change from `reader` up to the offset `end`. Returns false if the outcome
- * no longer fits the state.
+ * A function that applies one outcome. It may read its state change from `reader` up to the offset `end`. Returns false
+ * if the outcome no longer fits the state.
  */
 export type ApplyOutcome = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
 

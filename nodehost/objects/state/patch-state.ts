@@ -71,8 +71,8 @@ class Patch {
     this.#old.seek(start);
     this.#skipValue();
     if (op === Op.Set) {
-      // Decode and encode the value instead of copying its bytes, because a proxy may have listed integer keys in
-      // another order.
+      // Decode and encode the value instead of copying its bytes, because the command's proxy may have listed integer
+      // keys in another order than a decoded object has.
       const value = encodeWith(this.#changes.value(), "state", EXACT);
       this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
       this.#copied = this.#old.offset;

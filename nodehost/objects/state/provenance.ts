@@ -12,8 +12,8 @@ export interface Provenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
   /**
-   * The seed from which the ids of the effects that this task starts, and the seeds of its timers, alarms and messages,
-   * are derived (run/work-ids.ts). With "" they are random.
+   * The seed for the work that this task creates (run/work-ids.ts). It determines the ids of the task's effects, and
+   * the seeds of its timers, alarms and messages. If it is "", those ids and seeds are random.
    */
   readonly seed: string;
 }

@@ -65,6 +65,7 @@ const ROWS_REMOVED_AT_ONCE = 16;
 /** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
 const VALUES: KeyRange = { from: rangeWithPrefix(INDEX_FAILURE_MARKER).to };
 
+/** The two tables of a shard: its objects, and its rows, which hold collections, index entries, timers and more. */
 export interface Tables {
   readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
@@ -94,13 +95,17 @@ export interface LegacyIndexState extends IndexDeclaration {
 /** Identifies and counts the rows that are stored under one collection id. */
 type Rows = Pick<CollectionHead, "id" | "size" | "last">;
 
-/** The rows of one collection that an import has uploaded ahead of their object, in `parts` entries so far. */
+/**
+ * The rows of one collection that an import has uploaded before it writes their object. `parts` counts the log entries
+ * that have brought them so far.
+ */
 export interface StagedRows extends Rows {
   readonly parts: number;
   /** The time at which the last part was stored. */
   readonly timeMs: number;
 }
 
+/** The callbacks through which `ShardData` informs its state machine of changes. */
 export interface DataListener {
   /**
    * Called when a version has declared its indexes. Code with a lower version can no longer write objects of the type.
@@ -165,8 +170,8 @@ export class ShardData {
   }
 
   /**
-   * Converts the indexes and starts counting objects by version, when the shard reaches feature level 4. `written` has
-   * the highest version of each type that may have written an object.
+   * Must be called when the shard reaches feature level 4. Converts the indexes to that level's format, and starts
+   * counting objects by version. `written` has the highest version of each type that may have written an object.
    */
   keepVersions(written: ReadonlyMap<string, number>): void {
     this.#keepsVersions = true;

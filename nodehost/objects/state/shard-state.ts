@@ -22,7 +22,10 @@ export type ShardState = "open" | "paused" | "frozen" | "retired";
 
 const PAUSE_SENDER = MASTER_SHARD;
 const PauseState = { Running: 0, Paused: 1 } as const;
-/** The key and value that mark a shard as paused in its map of received message numbers. */
+/**
+ * A shard that was restored from a backup is paused until an operator resumes it. This key and value, in its map of
+ * received message numbers, mark that pause.
+ */
 export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
 
 export function shardStateOf(shard: Pick<SnapshotHead, "received" | "split">): ShardState {
@@ -35,6 +38,7 @@ export function isPaused({ received }: Pick<SnapshotHead, "received">): boolean 
   return received.get(PAUSE_SENDER) === PauseState.Paused;
 }
 
+/** Builds the log entry that ends the pause of a restored shard. */
 export function resumeEntry(): Uint8Array {
   return rewindEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
 }

@@ -50,7 +50,9 @@ export const PIECE_BYTES = 16 * 1024;
 
 /** The parts after the head, in their order. */
 export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
+/** The name of one part of a snapshot. */
 export type Section = (typeof SECTIONS)[number];
+/** Stands in the head for a section whose number of frames is not known yet. An empty frame ends such a section. */
 export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
@@ -85,6 +87,7 @@ export interface SnapshotStateView extends SnapshotHead {
 /** The parts of a shard's state that always stay in memory: everything except its objects and rows. */
 export type InMemoryState = Omit<SnapshotStateView, "objects" | "rows">;
 
+/** The options of an object shard's state machine. */
 export interface MachineOptions {
   /** The cache of decoded objects, which the state machines of an app share. Default: a small, unshared cache. */
   readonly cache?: SlotCache;
@@ -178,6 +181,7 @@ export function readRow(r: ValueReader): Entry<string> {
 /** Reads one snapshot frame. `r` is a reader over `content`, whose bytes stay valid after the call. */
 type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 
+/** One callback for each kind of snapshot frame, which reads a frame of that kind. */
 export type SnapshotReaders = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
 /** Reads the snapshot frame from `start` to `end` in `bytes`. It must check that it consumes exactly that range. */
@@ -228,6 +232,7 @@ export async function readSnapshot(
   return frames.end();
 }
 
+/** Receives the head and the frames that `SnapshotFrames` parses from a snapshot. */
 export interface FrameListener {
   onHead(head: HeadView): void;
   /**

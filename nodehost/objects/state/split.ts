@@ -33,6 +33,7 @@ export const SplitPhase = {
   Born: 4,
 } as const;
 
+/** A shard's replicated record of its current or last split. `phase` is a `SplitPhase`. */
 export interface SplitState {
   /** The id of the last split for which the shard has applied a freeze, thaw or retire entry; 0 if there was none. */
   readonly splitId: number;
@@ -50,8 +51,8 @@ export interface SplitState {
    */
   readonly announced: Announcements;
   /**
-   * While the shard is sealed: its feature level at the sealed index. Its current level may rise while its hosts create
-   * the children.
+   * The shard's feature level at `sealedIndex`, valid while the shard is sealed. It is stored separately, because the
+   * current level may rise while the shard's hosts create the children.
    */
   readonly sealedLevel: number;
   readonly children: readonly ChildShard[];
@@ -71,8 +72,8 @@ export const NEVER_SPLIT: SplitState = {
 export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_MAX + 2 };
 
 /**
- * An offset that is added to the parent's replica ids when a child inherits effect claims and version announcements, so
- * that no replica of the child mistakes such an id for its own.
+ * The child of a split inherits effect claims and version announcements, which name replicas of its parent. This offset
+ * is added to those replica ids, so that no replica of the child mistakes such an id for its own.
  */
 const INHERITED_RUNNER = 2 ** 52;
 
@@ -134,14 +135,17 @@ export function isInheritedReplicaId(runner: number): boolean {
   return runner >= INHERITED_RUNNER;
 }
 
+/** Builds the log entry that freezes a shard for a split, so that its calls wait. */
 export function freezeEntry(splitId: number, shardId: ShardId): Uint8Array {
   return beginEntry(EntryKind.Freeze).varint(splitId).varint(shardId).finish();
 }
 
+/** Builds the log entry that lets a frozen shard serve calls. */
 export function thawEntry(splitId: number): Uint8Array {
   return beginEntry(EntryKind.Thaw).varint(splitId).finish();
 }
 
+/** Builds the log entry that retires the parent of a split, and hands its objects to the children. */
 export function retireEntry({ splitId, children }: RetireStepRequest): Uint8Array {
   return writeChildren(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
 }

@@ -28,8 +28,9 @@ type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">
 /**
  * One object at one revision. Never changed, apart from the cached hash and the form of its state.
  *
- * A class, because V8 pretenures literals: once most objects of one literal have survived, as in a load, it creates all
- * later ones in the old generation. Each revision would then keep its state alive until a full collection.
+ * This is a class, because V8 pretenures object literals. Once most objects from one literal have survived a garbage
+ * collection, as happens in a load, V8 creates all later ones in the old generation. Each revision would then keep its
+ * state alive until a full collection.
  */
 export class StoredObject {
   readonly type: string;
@@ -139,6 +140,7 @@ interface Chunk extends Pick<Uint8Array, "buffer" | "byteOffset"> {
   readonly r: ValueReader;
 }
 
+/** An object from a snapshot whose body is still encoded. `prefix` is its type. */
 export interface EncodedObject extends Entry<Uint8Array> {
   /** The decoded object would take at least this much of the heap. */
   readonly leastHeapBytes: number;
@@ -174,7 +176,8 @@ export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: n
 }
 
 /**
- * Caches `buffer` and `byteOffset`. Reading `buffer` calls into the V8 runtime, which `subarray` would do per object.
+ * Reads `buffer` and `byteOffset` once per chunk. Reading `buffer` is a call into the V8 runtime, and `subarray` would
+ * make that call for every object.
  */
 function openChunk(bytes: Uint8Array): Chunk {
   return { bytes, r: new ValueReader(bytes), buffer: bytes.buffer, byteOffset: bytes.byteOffset };
@@ -251,9 +254,9 @@ export function bytesOfRow(value: string): Uint8Array {
 }
 
 /**
- * Marks a row that stores the version that wrote it. Most rows have their object's `baseVersionOf`, and store none.
- * From feature level 4 on, any other row begins with U+00FF, the version in decimal digits, and a space. No encoded
- * value begins like that.
+ * The first character of a row that stores the type version that wrote it. Most rows store no version, because they
+ * have their object's base version (`baseVersionOf`). From feature level 4 on, any other row begins with U+00FF, the
+ * version in decimal digits, and a space. No encoded value begins like that.
  */
 const MARK = "\u00ff";
 

@@ -57,7 +57,10 @@ export interface Report extends Claim {
   readonly givenUp?: FinalFailure | undefined;
 }
 
-/** A stall of a host's event loop while it ran attempts. */
+/**
+ * A period of `ms` in which a host's event loop was blocked while it ran effect attempts. Up to the time `untilMs`, the
+ * lease of effect attempts is made longer to allow for such a stall.
+ */
 export interface Stall {
   readonly ms: number;
   readonly untilMs: number;
@@ -98,10 +101,12 @@ export function readTaskChange(r: ValueReader): TaskChange {
   return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), provenance };
 }
 
+/** Builds the log entry that turns the earliest timers that are due at `timeMs` into tasks. */
 export function fireEntry(timeMs: number): Uint8Array {
   return beginEntry(EntryKind.Fire).varint(timeMs).finish();
 }
 
+/** Builds the log entry with a replica's claims and reports of effect attempts. */
 export function effectsEntry({ replicaId, claims, reports, stall }: AttemptBatch): Uint8Array {
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);

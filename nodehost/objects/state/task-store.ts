@@ -34,7 +34,9 @@ interface Progress {
   readonly error: string;
 }
 
+/** Work that an object does without a caller, as its shard stores it: with an id, a due time and its failures. */
 export type Task = NewTask & Progress;
+/** A stored task that runs an effect. */
 export type EffectTask = Effect & Progress;
 
 /** The result of one run of a task. */
@@ -70,7 +72,10 @@ export interface TaskListener {
   onEffectGone(task: Task): void;
 }
 
-/** Derives the provenance of a task that was stored without one. Returns undefined below feature level 4. */
+/**
+ * A function that derives a provenance (a type version and a seed for ids) for a task that was stored without one. It
+ * returns undefined below feature level 4.
+ */
 export type LegacyProvenanceFactory = (task: NewTask, dueMs: number) => Provenance | undefined;
 
 export class TaskStore {
@@ -184,7 +189,10 @@ export class TaskStore {
     }
   }
 
-  /** Handles a repeated claim, which says that the attempt still runs. It changes no state. */
+  /**
+   * Handles a repeated claim, with which a replica says that its attempt of an effect still runs. Only the listener is
+   * notified, and no state changes.
+   */
   renew(task: Task): void {
     this.#listener?.onTask(task);
   }
@@ -359,7 +367,10 @@ export function qualifiedMethodName({ type, name }: Pick<Message, "type" | "name
   return `${type}.${taskDisplayName(name)}`;
 }
 
-/** Approximate size, in memory and in an entry. It decides how many timers an entry fires, so it must not change. */
+/**
+ * The approximate size of a task, in memory and in a log entry. The formula must not change: it decides how many timers
+ * one entry fires, and all replicas must apply an entry alike.
+ */
 export function taskSizeBytes(task: Omit<ExtensionFields, "type" | "name">): number {
   const { key, args, label = "", asker, completion } = task;
   const chars = key.length + label.length + (asker?.key.length ?? 0);

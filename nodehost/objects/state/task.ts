@@ -26,10 +26,16 @@ type Kind = typeof TaskKind;
 
 /** The name of an alarm's task. No command can have this name. */
 export const ALARM = "";
-/** The name of the task that removes an object, and the label of its timer. `schedule` refuses this label. */
+/**
+ * `EXPIRY` is the name of the task that removes an expired object. `EXPIRY_LABEL` is the label of the timer for that
+ * task, and `schedule` refuses this label.
+ */
 export const EXPIRY = "expireAt";
 export const EXPIRY_LABEL = "";
-/** The error code that the application receives when an operator drops an ask or an effect. */
+/**
+ * The error code that the application receives when an operator drops an effect, or an ask (a message that expects a
+ * reply).
+ */
 export const DROPPED = "dropped";
 /** The code of an effect that a command has canceled. */
 export const CANCELED = "canceled";
@@ -102,7 +108,7 @@ export interface Effect extends Extended<Kind["Effect"]> {
   readonly uncounted?: number | undefined;
 }
 
-/** Runs `done` or `failed` of an effect that has ended, and keeps its label. */
+/** The task that runs the `done` or `failed` handler of an effect that has ended. It has the effect's label. */
 interface Result extends Extended<Kind["Result"]> {
   readonly completion: Completion;
 }
@@ -113,9 +119,13 @@ export type Envelope = PlainMessage | Ask | Reply;
 /** A task before it has an id and a time (task-store.ts). */
 export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 
-/** The fields of all extensions. Copying all of them gives several kinds of tasks the same hidden class in V8. */
+/**
+ * The fields that only some kinds of tasks have, all in one type. Code that copies a task copies all of these fields,
+ * so that several kinds of tasks get the same hidden class in V8.
+ */
 export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
+/** Builds a one-way message, which expects no reply. */
 export function plainMessage({ type, key, name, args }: Message, provenance?: Provenance): PlainMessage {
   return { kind: TaskKind.Message, type, key, name, args, provenance };
 }
@@ -152,6 +162,7 @@ export function unknownOutcome(code: string, text: string): Completion {
   return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
 }
 
+/** Builds the reply that carries `answer` back to the object that has sent `ask`. */
 export function replyTo(ask: Ask, answer: Completion): Reply {
   const { key: label, args, asker, incarnation, label: name } = ask;
   const provenance =

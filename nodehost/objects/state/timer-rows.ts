@@ -58,8 +58,8 @@ export class TimerRows {
   }
 
   /**
-   * True if a timer is due. It reads the table only if the cached earliest time has passed and may be stale, because
-   * the earliest timer was removed.
+   * True if a timer is due. It reads the table only if the cached earliest time has passed and may also be stale. That
+   * time may be stale after the earliest timer was removed.
    */
   hasDue(now: number): boolean {
     return this.#earliestMs <= now && this.firstDueMs <= now;

@@ -1,7 +1,7 @@
 /**
- * How many objects each version of a type has written last, from feature level 4 on. So older code can tell immediately
- * how many objects it must refuse. Part of the replicated state, in these prefixes of the table of rows
- * (shard-data.ts):
+ * Counts the objects of each type by the version that last wrote them, from feature level 4 on. With these counts,
+ * older code can tell immediately how many objects it must refuse. Part of the replicated state, in these prefixes of
+ * the table of rows (shard-data.ts):
  *
  *   versions  type, " ", version → the number in decimal digits. No code is older than version 1, which is not counted
  *   census    type → the first key that is not counted yet, for objects from before level 4

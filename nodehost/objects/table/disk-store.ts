@@ -39,8 +39,8 @@ const CHECKED_RECORDS = 2_000;
  */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 /**
- * A scan of a store above this size always uses read-ahead, even if the file seems to be in the page cache. Starting
- * the read-ahead only after a cache miss would stall the scan for too long.
+ * A scan of a store above this size always uses file read-ahead, even if the file seems to be in the page cache. For so
+ * large a store, starting the read-ahead only after a cache miss would stall the scan for too long.
  */
 const LATE_READ_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
 
@@ -53,16 +53,19 @@ export interface Summary {
 }
 
 export type { LmdbRewrite, RewriteQueue };
+/** The type of the function that opens an LMDB directory. */
 export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<
   DiskTable<unknown>,
   "changedBytes" | "changes" | "loadedPageBytes" | "totals" | "write" | "release"
 >;
 
+/** Returns the number of keys in a table, under all its prefixes. */
 export function countOf({ counts }: Totals): number {
   return [...counts.values()].reduce((all, count) => all + count, 0);
 }
 
+/** Returns a function that opens an LMDB directory with these options. */
 export function lmdbOpener(options: OpenOptions): OpenLmdb {
   return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUES });
 }
@@ -162,8 +165,9 @@ export class DiskStore {
   }
 
   /**
-   * Commits the changes, and resolves when they are durable. It collects them synchronously unless the disk was full,
-   * and calls `prepare` just before. Calls must not overlap. A failed call may be retried.
+   * Commits the changes, and resolves when they are durable. The changes are collected synchronously, during this call,
+   * unless the disk was full. `prepare` is called just before they are collected. Calls must not overlap. A failed call
+   * may be retried.
    */
   async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];

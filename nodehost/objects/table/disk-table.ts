@@ -33,8 +33,8 @@ class Prefix<Value> {
   readonly kind: ValueCodec<Value>;
   readonly slots = new Map<string, Slot<Value>>();
   /**
-   * The existing keys that were added and whose slots are still changed, that is, not durable yet. A scan of LMDB may
-   * miss them: they are not there yet, or lie in one of the `gaps`.
+   * The keys that were added and still exist, but are not durable yet. They are listed here because a scan of LMDB may
+   * miss them: either LMDB does not have them yet, or they lie in one of the `gaps`, which a scan skips.
    */
   readonly added = new SortedKeys();
   /** Runs of deleted keys that LMDB still has. */
@@ -57,7 +57,10 @@ class Slot<Value> extends CachedSlot {
   hashed: Value | undefined;
   /** Size of the body in LMDB. */
   encodedBytes = 0;
-  /** True if the slot was past its trial period in the cache (slot-cache.ts) when it was changed. */
+  /**
+   * True if the slot was in the main cache when it was changed, and not in the cache's trial queue for new entries
+   * (slot-cache.ts). Such a slot returns to the main cache once the change is durable.
+   */
   wasKept = false;
   isChanged = false;
   isAdded = false;
@@ -260,7 +263,7 @@ export class DiskTable<Value> implements Table<Value> {
           this.#changedBytes += slot.changeBytes;
           continue;
         }
-        // The hash may have been computed while the slot temporarily had another value.
+        // The slot may have been hashed while it temporarily had another value. If so, `totals` hashes it again.
         if (slot.hashed !== value) this.totals();
         this.#changed.delete(slot);
         if (slot.isAdded) slot.prefix.added.delete(slot.key);

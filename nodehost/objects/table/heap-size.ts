@@ -57,9 +57,9 @@ interface Tally {
 }
 
 /**
- * The memory that values keep alive, without the pointers to them. Each must be a tree, as `decodeValue` returns it.
- * Objects share the names of their fields, so a name counts only once: pass the same `names` for values that are kept
- * together. That set stays small.
+ * Estimates the memory that values keep alive, not counting the pointers to them. Each value must be a tree, as
+ * `decodeValue` returns it. Objects share the names of their fields, so each name counts only once. The set `names`
+ * remembers the names that were counted: pass the same set for values that are kept together. That set stays small.
  */
 export function memoryOf(values: readonly unknown[], names: Set<string>): MemoryUse {
   const tally = { names, gapBytes: 0, outsideBytes: 0 };

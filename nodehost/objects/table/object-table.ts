@@ -28,13 +28,15 @@ const SLOT_BYTES = 150;
  */
 const SMALL_BYTES = 256;
 /**
- * An uncached value stays decoded, as a tree, unless the tree is at least this many times as large as its encoding.
- * Changing the form doubles a value's memory while a view keeps the other form alive, so the saving must be worth that.
+ * An uncached value stays decoded, as a tree, unless the tree is at least this many times as large as its encoding. A
+ * smaller saving is not worth encoding the value: as long as a view of the table still holds the old form, both forms
+ * are in memory, which doubles the value's memory.
  */
 const TREE_RATIO_MAX = 1 + 1 / 64;
 /**
- * Measuring a value at every change would cost more than the change. It is measured again when its changes add up to
- * `share` of its size. That allowance doubles, up to `sizes` times its size, as long as the size stays within `share`.
+ * Decides when a changed value is measured again, because measuring at every change would cost more than the change. At
+ * first, a value is measured again when its changes add up to `share` of its size. If a measurement finds that the size
+ * has stayed within `share`, this allowance doubles, up to `sizes` times the value's size.
  */
 const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 
@@ -267,8 +269,9 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 
   /**
-   * Sets a value from its encoding. The value is decoded only if its decoded form, which takes at least
-   * `leastHeapBytes`, could be small enough to be kept instead. Small values load fastest in key order.
+   * Sets a value from its encoding. `leastHeapBytes` is a lower bound for the size of the decoded value. The value is
+   * decoded only if, by that bound, the decoded form could be small enough to be stored instead of the encoding. Small
+   * values load fastest in key order.
    */
   load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
     const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];

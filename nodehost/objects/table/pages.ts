@@ -24,6 +24,7 @@ const SLICED_CHARS = 13;
 const ESCAPED = /[^ -~]/g;
 const ESCAPE = /[^ -~]{3}/g;
 
+/** One key with its value, decoded from a page. */
 export interface PageEntry {
   readonly key: string;
   readonly value: Uint8Array;
@@ -239,7 +240,10 @@ function placeOf(name: string, page: string): number {
   return at;
 }
 
-/** Returns where to split entries that overfill a page by less than one entry, so that both parts fit. */
+/**
+ * Returns the offset at which to split an overfull page, so that both parts fit into a page. `entries` must exceed the
+ * page size by less than one entry.
+ */
 function middleOf(entries: string): number {
   let at = 0;
   while (at < entries.length / 3) at = endOf(entries, at);

@@ -9,6 +9,7 @@ import type { KeyRange } from "../../../shared/objects/order.js";
 import type { NextStep } from "../../../shared/scheduling/sliced.js";
 import type { MemoryUse } from "../../../shared/types/heap.js";
 
+/** One value of a table, with its prefix and key. */
 export interface Entry<Value> {
   readonly prefix: string;
   readonly key: string;
@@ -25,6 +26,7 @@ export interface TableView extends Iterable<Entry<Uint8Array>> {
   close(): void;
 }
 
+/** An ordered key-value table, in memory or on disk, in which each key belongs to a named prefix. */
 export interface Table<Value> {
   get(prefix: string, key: string): Value | undefined;
   /** Returns true if the key is new. */

@@ -21,7 +21,8 @@ const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
 const HEAD_BYTES = 8;
 /**
- * V8 keeps a buffer up to this size in its heap. A native call would first have to move it out, so a loop is faster.
+ * Up to this size, bytes are decoded in a JavaScript loop, which is faster than a native call. V8 keeps such a small
+ * buffer in its heap, and a native call would first have to move it out.
  */
 const SHORT_BYTES = 64;
 /** These two bytes never occur in an encoded code unit. */
@@ -34,6 +35,7 @@ const APPEND = { append: true } as const;
  */
 const APPENDED_BYTES_MIN = 256;
 
+/** One table entry as LMDB stores it: its name (`encodeRecordName`), its hash and its encoded value. */
 export interface StoredRecord {
   readonly name: Buffer;
   readonly hash: number;
@@ -114,9 +116,10 @@ function keyOf(name: Buffer): Buffer {
   return Buffer.concat([name.subarray(0, NAME_BYTES), digest.subarray(0, DIGEST_BYTES)]);
 }
 
-/** Receives the error of each read that hits corrupt data, and returns the error to throw. */
+/** A callback that receives the error of each read that hits corrupt data, and returns the error to throw. */
 export type CorruptionHandler = (error: OpError) => OpError;
 
+/** Reads and writes the entries of a store's tables as checksummed LMDB records. */
 export class Records {
   readonly #lmdb: CheckedLmdb;
   readonly #onDamage: CorruptionHandler;

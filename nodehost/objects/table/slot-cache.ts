@@ -20,22 +20,25 @@ import { mix32 } from "../../../shared/codec/mix.js";
 const KEPT_SLOTS_MAX = 128 * 1024;
 /** Once the main cache has this many entries, it admits a small value only if its key is used repeatedly. */
 const MANY_SLOTS = 8 * 1024;
-/** Size in bytes of the filter of recent keys, in which each key sets one bit. It is cleared after this many keys. */
+/**
+ * The size in bytes of the bitmap that remembers recently seen keys. Each key sets one bit, chosen by its hash. The
+ * same number also says after how many keys the bitmap is cleared.
+ */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 /** Limits of the trial queue, where new entries stay on probation: its length, and its share of the memory budget. */
 const TRIAL = { slots: 1_024, share: 1 / 16 };
 /** The share of entries that move from the trial queue to the main cache even though the cache is full. */
 const KEPT_SHARE = 1 / 16;
 /**
- * An entry with this many uses in the trial queue moves to the main cache. A single command already causes several
- * uses.
+ * An entry with this many uses in the trial queue moves to the main cache. The threshold is this high because a single
+ * command already causes several uses.
  */
 const HOT_USES = 8;
 /** An entry of at least this size is costly to decode, so one use is enough to move it to the main cache. */
 const LARGE_BYTES = 16 * 1024;
 /**
  * Used to pick the entries that survive the trial queue of a full cache. The multiples of this ratio are spread evenly
- * modulo 1, so the choice cannot resonate with a cycle in the application's accesses.
+ * modulo 1, so the choice cannot fall into step with an application that accesses its keys in a cycle.
  */
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
 /** `tidy` visits every slot once in this many calls, and evicts at most this many bytes per call. */
@@ -115,8 +118,9 @@ export class SlotCache {
   }
 
   /**
-   * Adds a slot to the main cache or to the trial queue, where its size counts as `roughBytes` instead of `weigh()`.
-   * `wasKept` means that the slot was in the main cache before, and only left it to be changed.
+   * Adds a slot to the main cache, or to the trial queue for new entries. In the trial queue, its size counts as
+   * `roughBytes` instead of `weigh()`. `wasKept` means that the slot was in the main cache before, and only left it to
+   * be changed.
    */
   add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;
@@ -182,8 +186,8 @@ export class SlotCache {
   }
 
   /**
-   * True if the key was seen recently. Also remembers the key. A slot that already has a size only left the cache to be
-   * changed, which does not count as a second use.
+   * True if the key was seen recently. Also remembers the key. A slot whose `bytes` is already set was in the cache
+   * before, and only left it to be changed. Its return does not count as a second use.
    */
   #wasSeenRecently({ key, bytes }: CachedSlot): boolean {
     if (bytes > 0) return false;

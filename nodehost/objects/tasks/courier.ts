@@ -31,9 +31,15 @@ const BATCH_BYTES = 256 * 1024;
 const PROBE_MS = 500;
 /** The interval at which a courier with pending messages checks whether the key-to-shard map has changed. */
 const MAP_POLL_MS = 100;
-/** Tasks may exceed the budget of a target shard's queue by this factor, so that they drain while calls are refused. */
+/**
+ * Messages that tasks send may exceed the budget of a target shard's queue by this factor. So pending tasks can still
+ * finish while calls are refused.
+ */
 const TASK_FACTOR = 1.5;
-/** Replies get capacity that asks cannot use, so that two shards that ask each other can keep answering. */
+/**
+ * The same kind of factor for replies. It gives replies capacity that asks (messages that expect a reply) cannot use,
+ * so that two shards that ask each other can keep answering.
+ */
 const REPLY_FACTOR = 2;
 /** When the whole outbox is full, the queue for each target shard may use only this fraction of the outbox budget. */
 const SMALL_SHARE = 1 / 256;
@@ -93,9 +99,10 @@ export class OutboxSender {
     const outboxMax = budgets.bytesMax("outbox");
     const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
-    // Refuse an ask if the asking object is itself overloaded: replies are never held back, so an object that cannot
-    // keep up with them must not ask for more. A task is refused only for failed messages, not for waiting ones,
-    // because those may be waiting for this very task.
+    // Refuse an ask (a message that expects a reply) if the asking object is itself overloaded. Replies are never held
+    // back, so an object that cannot keep up with them must not ask for more. If a task sends the ask, only the
+    // object's failed messages count as overload. Its waiting messages do not, because they may be waiting for this
+    // very task.
     const closed =
       asker && this.#inbox.closed().filter(({ stops }) => sender === SenderKind.Caller || stops === SenderKind.Task);
     const own = closed && overloadedTargetReason(closed, asker, sender);
@@ -206,8 +213,8 @@ export class OutboxSender {
       await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
       return 0;
     }
-    // The target has ignored the batch, and its message number was then rewound by a request from before the last
-    // `reset`. Send the batch again.
+    // The target is still behind this batch, so send it again. This happens if the target has ignored the batch, and a
+    // request from before the last `reset` has then rewound the target's message number.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
     await commit(this.#replica, deliveredEntry(batch));
     link.queue.splice(0, batch.length);

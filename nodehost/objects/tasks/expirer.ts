@@ -43,12 +43,13 @@ import { compareTasks } from "./task-heap.js";
 
 /** A task that runs this long after its due time counts as overdue. A shorter delay is normal queueing. */
 const OVERDUE_MS = 1_000;
-/** Maximum total size of one object's timers that are fired ahead of the backlog. */
+/** Maximum total size of an expired object's timers that are fired early, ahead of the shard's other due timers. */
 const FIRED_BYTES_MAX = 16 * 1024 * 1024;
 /** The most timers that one log entry fires by name. With the longest names, that entry has 0.8 MiB. */
 const ENTRY_TIMERS = 512;
 const NO_TASKS: readonly Task[] = [];
 
+/** The callbacks through which the `Expirer` notifies the task scheduler. */
 export interface ExpirerListener {
   /** Called when `take` may have new tasks to return. */
   onWork(): void;
@@ -60,7 +61,7 @@ interface Expiring extends ObjectName {
   /** The object's incarnation (state/stored-object.ts); 0 until the object is first examined. */
   incarnation: number;
   parked: Task[];
-  /** True if the object has too many timers to fire them ahead of the backlog. */
+  /** True if the object has too many timers to fire them ahead of the shard's backlog of due timers. */
   isLarge: boolean;
   deadline: TimerHandle | undefined;
 }
@@ -72,6 +73,7 @@ interface Step {
   readonly timerMs: number;
 }
 
+/** Runs the remaining tasks of objects whose expiry is due, and then the task that removes each object. */
 export class Expirer {
   listener: ExpirerListener | undefined;
   readonly #replica: ReplicaPort;
@@ -119,9 +121,9 @@ export class Expirer {
   }
 
   /**
-   * True for the due expiry of an object that a newer version has written, and for its later timers. Unlike other
-   * tasks, they are not marked as waiting for that version. That would overwrite their due times, which decide whether
-   * they run when the version is back.
+   * True if the task must be set aside because a newer version has written its object. This applies to the object's due
+   * expiry, and to its later timers. Other tasks are marked as waiting for that version, but these must not be. The
+   * mark would overwrite their due times, which decide whether they run when the version is back.
    */
   isSuspended(task: Task, stored: StoredObject | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(activityOfTask(task))) return false;
@@ -189,7 +191,7 @@ export class Expirer {
     this.onChanged(task);
   }
 
-  /** Yields the effects that have not started yet, of the expired objects that calls are waiting for. */
+  /** For each expired object that calls are waiting for, yields its effects that have not started yet. */
   *calledEffects(): Iterable<EffectTask> {
     for (const { incarnation } of this.#called) {
       for (const id of this.#effects.idsOf(incarnation)) {
@@ -236,8 +238,9 @@ export class Expirer {
   }
 
   /**
-   * Notes the objects with an expiry whose overdue timers in `tasks` may start effects, so that the expiry waits for
-   * those effects. Call `endSlice` after the tasks have run.
+   * Must be called before a batch of tasks runs. Overdue timers in the batch may start effects, and their object's
+   * expiry must wait for those effects. So this notes the objects that have both an overdue timer in `tasks` and an
+   * expiry. Call `endSlice` after the tasks have run.
    */
   beginSlice(tasks: readonly Task[], now: number): void {
     const { machine } = this.#replica;
@@ -295,8 +298,8 @@ export class Expirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // An expiry that has not fired yet comes back through `park` once it does, unless the feature level rises first and
-    // lets it be fired earlier.
+    // An expiry that has not fired yet needs no polling: the scheduler hands it to `park` once it fires. If calls wait
+    // for the object, poll the feature level anyway, because a higher level lets the expiry be fired earlier.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
     else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;

@@ -18,7 +18,7 @@ import { objectIdOf } from "../state/task-store.js";
 import type { Expirer } from "./expirer.js";
 
 const POLL_MS = 100;
-/** Pause after a request that the runner has not answered, for example because it has version 0.3. */
+/** Pause after a request that the runner has not answered, for example because it runs Drumline 0.3. */
 const ASK_AGAIN_MS = 1_000;
 
 /**
@@ -34,6 +34,7 @@ interface Awaited extends ObjectName {
   askMs: number;
 }
 
+/** Makes calls wait for an object that has expired but is not removed yet. */
 export class ExpiryWaits {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
@@ -77,8 +78,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * Must be called when a command that an object's own effect has called is applied, because it may have moved the
-   * expiry.
+   * An object's effect can call a command of that same object. This method must be called when such a command is
+   * applied, because the command may have moved the expiry.
    */
   onChanged(object: ObjectName): void {
     this.#expirer.onChanged(object);

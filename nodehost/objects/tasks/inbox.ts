@@ -23,9 +23,10 @@ import { isMessage } from "../state/task-store.js";
 /** How long the list of overloaded ("closed") objects is cached, because computing it reads all tasks. */
 const CLOSED_CACHE_MS = 500;
 /**
- * The shard refuses all deliveries once the messages that have failed, together with those that wait for capacity to
- * send, exceed this multiple of its budget for failed messages. This backstop is needed because senders learn late that
- * an object accepts no more messages, and senders of version 0.2 never do.
+ * The shard refuses all deliveries once its backlog exceeds this multiple of its budget for failed messages. The
+ * backlog consists of the messages that have failed, and those whose command waits for capacity to send. This backstop
+ * is needed because senders learn late that an object accepts no more messages, and senders of version 0.2 never learn
+ * it.
  */
 const BACKLOG_FACTOR = 3;
 
@@ -77,7 +78,7 @@ export class Inbox {
     if (env.now() < this.#closedUntilMs) return this.#closed;
     const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
-    // Tasks that multiply, such as a message that sends itself twice, are stopped only after the callers.
+    // Stop callers first, and only later the tasks that multiply, such as a message that sends itself twice.
     const stops = waitingBytes > 2 * waitingMax ? SenderKind.GrowingTask : SenderKind.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
     this.#closed = [

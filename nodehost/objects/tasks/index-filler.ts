@@ -45,8 +45,8 @@ export class IndexBuilder {
   }
 
   /**
-   * Forgets the progress of retries. Must be called while another replica is the runner, because its index functions
-   * may fail on other objects.
+   * Forgets the progress of retries. Must be called while another replica is the runner, because that replica's index
+   * functions may fail on other objects, which must then be retried too.
    */
   reset(): void {
     this.#retries.clear();

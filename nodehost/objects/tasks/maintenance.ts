@@ -14,7 +14,10 @@ import type { RunnerElection } from "../run/runner-election.js";
 import { recountEntry, sweepEntry } from "../state/data-changes.js";
 import { IndexBuilder } from "./index-filler.js";
 
-/** Rows that an import has uploaded for a collection are discarded as abandoned when their last part is this old. */
+/**
+ * An import can upload a collection's rows in parts, before it writes their object. These rows are discarded as
+ * abandoned when their last part is this old.
+ */
 export const STAGED_ROWS_TTL_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
 const FULL_POLL_MS = 1_000;

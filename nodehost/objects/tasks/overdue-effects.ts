@@ -22,7 +22,10 @@ interface Wait {
   readonly effects: Map<number, boolean>;
   /** The deadline for retries and follow-up effects, on the monotonic clock. */
   endMs: number;
-  /** True once `effects` includes those that earlier runners have started. Any later effect is a follow-up of these. */
+  /**
+   * True once `effects` also includes the effects that earlier runners have started. Any effect that appears after that
+   * is a follow-up, which a `done` or `failed` handler has started.
+   */
   isComplete: boolean;
 }
 
@@ -91,7 +94,10 @@ export class OverdueEffects {
     return wait && Math.max(0, wait.endMs - this.#replica.env.now());
   }
 
-  /** Returns the effects and effect results among `owned` that the expiry waits for until its deadline. */
+  /**
+   * Returns those of the object's tasks (`owned`) for which the expiry waits until its deadline. They are effects, and
+   * the results of effects.
+   */
   unfinished(expiry: Expiry, owned: readonly Task[]): Task[] {
     const { incarnation } = expiry;
     const found = owned.filter(

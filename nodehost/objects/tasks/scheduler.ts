@@ -22,13 +22,14 @@ import type { Expirer } from "./expirer.js";
 import { compareTasks, TaskHeap } from "./task-heap.js";
 
 const SLICE_TASKS = 512;
-/** The host's time may be corrected while the scheduler waits. */
+/** The scheduler sleeps at most this long, because the host's time may be corrected while it waits. */
 const SLEEP_MAX_MS = 1_000;
 /** Interval at which waiting tasks are checked for free capacity. */
 const ROOM_POLL_MS = 100;
 /**
- * A task that is `OVERDUE_MS` late when a replica becomes the runner, or that is suspected of a crash, may have crashed
- * other hosts. The task scheduler then pauses for `REPORT_MS`, so that these hosts can report it after their restart.
+ * A task may have crashed other hosts if it is `OVERDUE_MS` late when a replica becomes the runner, or if it is already
+ * suspected of a crash. In both cases the task scheduler pauses for `REPORT_MS`, so that these hosts can report the
+ * task after their restart.
  */
 const OVERDUE_MS = 3_000;
 const REPORT_MS = 1_500;
@@ -49,6 +50,7 @@ interface Heaps {
   readonly arrived: TaskHeap;
 }
 
+/** The task scheduler of one replica. On the runner, it hands the shard's due tasks to the executor. */
 export class Scheduler {
   readonly #replica: ReplicaPort;
   readonly #parts: TaskSchedulerDeps;
@@ -107,8 +109,8 @@ export class Scheduler {
   }
 
   /**
-   * Takes back from the `Expirer` the tasks of an object that was removed or has postponed its expiry. Its messages can
-   * run now.
+   * Takes back from the `Expirer` the tasks of an object that was removed or has postponed its expiry. The object's
+   * messages can run now.
    */
   onExpiryEnded(tasks: readonly Task[]): void {
     if (this.#heaps !== undefined) this.#putBack(tasks, this.#heaps);

@@ -15,15 +15,15 @@ import type { RunnerElection } from "../run/runner-election.js";
 import { encodeEntry } from "../state/outcome.js";
 
 /**
- * The interval at which a shard whose time is ahead of the hosts commits that time, for queries and for the next
- * runner.
+ * While a shard's time is ahead of the hosts, the runner commits that time at this interval. Queries and the next
+ * runner know only the committed time.
  */
 const COMMIT_MS = 1_000;
 /** Interval at which the runner of an idle shard checks whether the hosts' time has gone back. */
 const POLL_MS = 5_000;
 /**
- * Answers expire only when an entry advances the time, and a split may be waiting for their memory. So an idle shard
- * with this many bytes of answers commits its time at this interval.
+ * An idle shard with `bytes` of stored answers commits its time every `ms`. Stored answers expire only when an entry
+ * advances the time, and a split may be waiting for their memory to be freed.
  */
 const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
 /** A shard whose time is further ahead of the hosts than this logs a warning, and shows it in its status. */
@@ -39,7 +39,10 @@ export class ShardClock {
   readonly #replica: ReplicaPort;
   readonly #election: Pick<RunnerElection, "isRunner">;
   readonly job: BackgroundJob;
-  /** The highest committed time, advanced at `AHEAD_CLOCK_RATE` up to the moment `#readMs` of the monotonic clock. */
+  /**
+   * The shard's slow clock. It starts from the highest committed time, and advances at `AHEAD_CLOCK_RATE`, a little
+   * slower than real time. This is its value at the moment `#readMs` of the monotonic clock.
+   */
   #slowMs = 0;
   #readMs: number;
   #nextWarningMs = 0;

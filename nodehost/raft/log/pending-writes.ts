@@ -6,6 +6,7 @@
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 
+/** One update that the log store is writing, and has not confirmed as durable yet. */
 export interface PendingWrite {
   readonly sequence: number;
   /** Last index of the current log that this write makes durable. */

@@ -14,6 +14,7 @@ import type { Index, Term } from "../../../shared/types/ids.js";
 import { BlockList } from "./block-list.js";
 import { type PendingWrite, PendingWrites } from "./pending-writes.js";
 
+/** The state from which a `RaftLog` is created when its replica starts. */
 export interface RaftLogStart {
   /** First index of the log on disk, and the term of the entry before it. */
   readonly first: Index;
@@ -164,8 +165,8 @@ export class RaftLog {
   }
 
   /**
-   * Appends blocks of a leader that follow an entry which both logs contain. Matching entries stay; from the first
-   * entry with a different term on, the local ones are removed. Returns "contradiction" without any change if a
+   * Appends a leader's blocks. The entry before the first block must be in both logs. Matching entries stay; from the
+   * first entry with a different term on, the local ones are removed. Returns "contradiction" without any change if a
    * difference is at or below `verified` (the last index known to match this leader's log), or if the blocks do not fit
    * the committed entries.
    */
@@ -308,8 +309,8 @@ export class RaftLog {
   }
 
   /**
-   * Restarts the log after a snapshot received from a leader. Until the update with that snapshot is durable, only
-   * entries that were both durable and committed before count as durable.
+   * Restarts the log after a snapshot received from a leader. Until the update with that snapshot is durable, an entry
+   * counts as durable only if it was both durable and committed before the reset.
    */
   reset(index: Index, term: Term): void {
     assert(index > this.#commit, "reset below commit");

@@ -4,7 +4,7 @@ import type { SimFile } from "./sim-node.js";
 
 export type SimOperationKind = "open" | "read" | "write" | "sync" | "truncate" | "names" | "syncDirectory";
 
-/** The disk, as a handle uses it. */
+/** The interface through which an open file (`SimHandle`) uses its simulated disk. */
 export interface DiskAccess {
   readonly path: string;
   readonly durable: boolean;

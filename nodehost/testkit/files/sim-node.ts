@@ -193,6 +193,7 @@ function survivor(contents: readonly Uint8Array[], random: () => number): Uint8A
   return torn;
 }
 
+/** What a name in a simulated directory refers to: a file or a subdirectory. */
 export type SimEntry = SimFile | SimDirectory;
 
 export class SimDirectory {
