@@ -9,8 +9,8 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import type { KitDisk } from "../rsm/index.js";
 
 /**
- * Gives `checkStateMachine` a real directory as its `disk`, and creates it if it is missing. Files that earlier checks
- * left in it are harmless.
+ * Returns a `disk` for `checkStateMachine` that keeps its files in a real directory. The directory is created if it is
+ * missing. Files that earlier checks left in it are harmless.
  */
 export function kitDirectories(directory: string): KitDisk {
   const next = async (): Promise<string> => {

@@ -2,8 +2,9 @@
  * Conformance checks of on-disk state machines: `open` returns the index of the state that the state machine has;
  * synced state survives a restart and a crash; a recovery that a crash interrupts is either complete or repeated.
  *
- * Each state found is compared with that of a state machine that applied the same entries one by one, then the
- * remaining commands are applied: results and hash must be equal.
+ * After each restart or crash, the state is compared with that of a reference state machine, which applied the same
+ * entries one by one. Then the remaining commands are applied, and their results and the final hash must equal those of
+ * the reference.
  */
 import {
   errorTextWithSourceLine,

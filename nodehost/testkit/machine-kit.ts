@@ -99,7 +99,7 @@ class Check {
   readonly #commands: readonly Uint8Array[];
   readonly #disk: KitDisk;
   #hasWarned = false;
-  /** How the methods of the state machine differ from those of its kind. */
+  /** A warning that says how the state machine's methods differ from those that its app's declared `kind` calls for. */
   #kindMismatch: string | undefined;
 
   constructor(app: App, commands: readonly Uint8Array[], disk: KitDisk) {
@@ -120,7 +120,7 @@ class Check {
     if (reference.hasFailed && this.#kindMismatch !== undefined)
       this.problems.unshift({ check: "results", message: this.#kindMismatch });
     for (const problem of reference.found) this.#report("results", problem);
-    // A host stops the replica at this point. Further checks would only report consequences.
+    // A host would stop the replica after such a failure. Further checks would only report its consequences.
     if (reference.hasFailed) return await reference.close();
     const end = await this.#moment(reference, this.#commands.length);
     const invalidHash = hashProblem(emptyHash) ?? hashProblem(middle.hash) ?? hashProblem(end.hash);
@@ -156,9 +156,9 @@ class Check {
   }
 
   /**
-   * Checks whether the current time, read through `Date`, reaches the state or a result. That replaces the class
-   * `Date`, which can break a correct state machine. So these two runs are compared only with each other, and differ
-   * only in their clocks.
+   * Checks whether the current time, read through `Date`, reaches the state or a result. It runs the commands twice
+   * with a replacement for the class `Date`, and the two runs differ only in their clocks. The replacement can break
+   * even a correct state machine, so the two runs are compared only with each other.
    */
   async #checkDates(): Promise<void> {
     const first = await this.#runWithClock(0);
@@ -195,7 +195,10 @@ class Check {
     await this.#try("restart", () => check.run());
   }
 
-  /** A second replica, with other batches at another time, must return the same results and hash. */
+  /**
+   * Applies the same commands to a second replica, later and in batches of another size. It must return the same
+   * results and hash.
+   */
   async #checkSecondReplica({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
     // Busy-wait instead of using a timer, because the caller's test may have replaced the timers.
     const endNs = process.hrtime.bigint() + TICK_NS;

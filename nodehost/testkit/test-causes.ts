@@ -7,8 +7,9 @@ import { isOpError } from "../../shared/errors.js";
 
 type Called = Pick<ErrorSource, "type" | "key" | "name">;
 
+/** Remembers the exceptions that application code throws, to attach each to the error of its call as `cause`. */
 export class ErrorCauseTracker {
-  /** The exceptions whose calls have not failed yet, oldest first. */
+  /** The exceptions that were thrown, but are not yet attached to the error of their call. The oldest comes first. */
   #waiting: (Called & { readonly thrown: unknown })[] = [];
 
   readonly add: ErrorHandler = (thrown, source) => {

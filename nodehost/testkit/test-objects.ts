@@ -63,7 +63,7 @@ import { browserClientRoute } from "./test-pages.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
-/** Alarms and messages that write this many entries without a call of the test count as an endless loop. */
+/** If alarms and messages write this many log entries while the test makes no call, they count as an endless loop. */
 const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
 
@@ -113,8 +113,8 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
   /**
-   * Resolves when the replica has taken over as leader. Before that, it would suspect an overdue alarm of having caused
-   * a crash, and pause.
+   * Resolves when the replica has taken over as leader. Calls wait for this. If the replica found an overdue alarm
+   * while taking over, it would suspect that alarm of having caused a crash, and pause.
    */
   readonly #started = nextTurn();
   #nowMs: number;
@@ -142,7 +142,7 @@ export class TestObjects extends Administration implements FeedClient {
         return { route, successors: NO_SUCCESSORS, closed: this.#closing.signal, shards, now: () => this.#nowMs };
       },
     });
-    // An iterator has `map` too, and works.
+    // Test for `map` and not for an array, because an iterator has `map` too, and works here.
     if (typeof definitions?.map !== "function") {
       throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
     }
@@ -172,8 +172,8 @@ export class TestObjects extends Administration implements FeedClient {
   }
 
   /**
-   * Alarms, messages, timers and effects that have thrown. They run again when time passes. The list ends with the
-   * effects that have failed permanently and have no `failed` handler, marked with `givenUp`.
+   * Alarms, messages, timers and effects that have thrown. They run again when time passes. At the end of the list are
+   * the effects that have failed permanently and have no `failed` handler. They have the field `givenUp`.
    */
   get failing(): readonly FailingTask[] {
     const { failing, givenUp = [] } = statusOf({ shardId: SHARD, machine: this.#machine, time: () => this.#nowMs });
@@ -215,8 +215,9 @@ export class TestObjects extends Administration implements FeedClient {
   }
 
   /**
-   * Resolves when no effect runs, and their `done` or `failed` have run. For effects that wait for something real, such
-   * as a local server. The fake clock does not advance meanwhile, so they neither time out nor are retried.
+   * Resolves when no effect is running, and the `done` or `failed` handlers of the effects have run. Use it for effects
+   * that wait for something real, such as a local server. The fake clock does not advance meanwhile, so they neither
+   * time out nor are retried.
    */
   async finishEffects(): Promise<void> {
     await this.#settled();
@@ -308,7 +309,10 @@ export class TestObjects extends Administration implements FeedClient {
 
   /** Keys of all existing objects of a type, sorted. It does not ask `authorize`. */
   keys(definition: ObjectDefinition): readonly string[];
-  /** The same for `for await`, as a client yields them. It warns if `authorize` would refuse that client. */
+  /**
+   * Yields the same keys for use with `for await`, as a real client does. It warns if `authorize` would refuse such a
+   * client.
+   */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
     const onWarning = this.#warnings.at(this.keys);
@@ -328,7 +332,10 @@ export class TestObjects extends Administration implements FeedClient {
     });
   }
 
-  /** Resolves to true if the object exists. `authorize` is asked as for a client without a name, or for `options.caller`. */
+  /**
+   * Resolves to true if the object exists. The type's `authorize` is called for the user `options.caller`, or without
+   * that option as for a client that has no name.
+   */
   async exists(
     definition: string | ObjectDefinition,
     key: string,
@@ -438,7 +445,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   async #operate(call: ObjectCall): Promise<ObjectAnswer> {
     await this.#ready();
-    // The operation `amend` implements `retry`, so wait for the tasks that then run again.
+    // `retry` sends the admin operation `amend`, which makes failing tasks run again. Wait for those tasks.
     if (call.name === "amend") return await this.#settling(call);
     const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
     return runOnHost(host, call) ?? (await this.#replica.calls.call(call, {}));

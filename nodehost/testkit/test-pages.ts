@@ -13,6 +13,7 @@ interface Shard {
   watch(query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
+/** Returns the route through which the calls and watches of browser clients reach the shard of `TestObjects`. */
 export function browserClientRoute(shardId: ShardId, shard: Shard): BrowserRoute {
   return {
     time: shard.time,

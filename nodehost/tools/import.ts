@@ -1,7 +1,8 @@
 /**
- * Creates a replica from an exported snapshot in the directory of a stopped host, after a shard was lost, or lost its
- * quorum and too much of its log. Run it for each host of the new membership, always with the same members, then start
- * the hosts. nodehost/api/import-replica.ts explains the steps, and why the replica ids must be new.
+ * Creates a replica from an exported snapshot in the directory of a stopped host. Use it if a shard was lost entirely,
+ * or has lost its quorum and too much of its log. Run it for each host of the new membership, always with the same
+ * members, then start the hosts. nodehost/api/import-replica.ts explains the steps, and why the replica ids must be
+ * new.
  */
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
@@ -27,7 +28,7 @@ import type { LogUpdate } from "../logdb/port.js";
 import { readSnapshotHeader } from "../rsm/index.js";
 import { type DataOptions, withOpenDataDirectory, withTypedDiskErrors } from "./open-data.js";
 
-/** The export, the new replica, and the directory of its host. */
+/** The options of `importSnapshot`: the exported snapshot, the new replica, and the data directory of its host. */
 export interface ImportOptions extends DataOptions, ImportedReplica {}
 
 /**
@@ -58,7 +59,10 @@ async function importFrom(options: ImportOptions): Promise<ImportReport> {
   });
 }
 
-/** All replica ids that the shard had used before the export. New members must have other ids. */
+/**
+ * Reads the exported snapshot in the directory `from`, and returns all replica ids that its shard had used before the
+ * export. New members must have other ids.
+ */
 export async function exportedIds(from: string): Promise<ReadonlySet<ReplicaId>> {
   const files = createRealFiles();
   const { crc32 } = createRealEnv();

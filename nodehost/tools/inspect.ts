@@ -1,7 +1,7 @@
 /**
- * Reads a data directory without changing it, also a damaged one: identity, log segments, snapshot files with
- * checksums, and for every replica term, vote, commit index, last entry, membership and damage. Unreadable parts are
- * reported as problems beside the rest.
+ * Reads a data directory without changing it, even if it is damaged. It reports the identity, the log segments, and the
+ * snapshot files with their checksums. For every replica it reports the term, vote, commit index, last entry,
+ * membership and damage. Unreadable parts are reported as problems beside the rest.
  */
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { errorText, OpError } from "../../shared/errors.js";
@@ -150,7 +150,10 @@ async function inspectReplica(
   };
 }
 
-/** Reads the whole file and verifies header and checksums. Returns "none" for a witness, which has no file. */
+/**
+ * Reads the whole snapshot file, and verifies its header and checksums. Returns "ok", the text of the error, or "none"
+ * for a witness, which has no file.
+ */
 export async function checkSnapshot(snapshots: SnapshotStore, meta: SnapshotMeta): Promise<string> {
   if (isWitnessSnapshot(meta)) return "none";
   try {

@@ -13,7 +13,7 @@ import { type CheckpointStoreFactory, lmdbCheckpointFactory, openWalLogDb, type 
 import type { RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 
-/** Location of the data. The other options are for tests. */
+/** The options that say where a stopped host's data is (`DataPlace`). The fields that are added here are for tests. */
 export interface DataOptions extends DataPlace {
   readonly env?: Env;
   readonly files?: Files;
@@ -67,7 +67,7 @@ export async function withOpenDataDirectory<T>(
       dataSetId: identity.dataSetId,
       env,
       checkpointStore: options.checkpointStore ?? lmdbCheckpointFactory(env.crc32),
-      // The next append, or `close`, reports the error.
+      // A fatal storage error needs no handling here, because the next append, or `close`, reports it.
       onFatal: () => {},
     });
     try {

@@ -4,9 +4,11 @@
  * the empty replicas were voters from the start, they could elect one of themselves. The other survivors become empty
  * replicas.
  *
- * Invariants: a directory changes by one append, and only while its log ends where its token says. (A token is a string
- * that describes the end of a survivor's log; see survivors.ts.) A token is issued only for a readable log and
- * snapshot, because other hosts delete their data in reliance on it.
+ * Each survivor has a token: a string that describes the end of its log (see survivors.ts).
+ *
+ * Invariants: all changes to a directory are made in one append, and only while its log still ends where its token
+ * says. A token is issued only for a readable log and snapshot, because other hosts delete their data in reliance on
+ * it.
  */
 import { defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -68,8 +70,9 @@ export interface ReconfigureReport {
 }
 
 /**
- * Returns the token of this host's replica for `reconfigureShard`; it begins with the replica id. Rejects like
- * `shrinkToSurvivors`, and with DL_ERR_INVALID_OPERATION if masters manage the shard.
+ * Returns the token of this host's replica for `reconfigureShard`. The token is a string that describes the end of the
+ * replica's log, and begins with the replica id. Rejects like `shrinkToSurvivors`, and with DL_ERR_INVALID_OPERATION if
+ * masters manage the shard.
  */
 export function describeSurvivor(options: SurvivorOptions): Promise<string> {
   return withReplica(options, async (data, replica, scope) => tokenOf(await survivorOf(data, replica), scope));
@@ -172,8 +175,8 @@ async function isInstalled(
 }
 
 /**
- * Builds the entries that install the membership. They are marked committed, because the first one makes the source the
- * only voter.
+ * Builds the entries that install the membership. They are marked committed, because the first one makes this replica
+ * (the source, from which the other members copy) the only voter, so no other member has to acknowledge them.
  */
 function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, crc32: Crc32): LogUpdate {
   const { shardId, replicaId, hardState, last } = replica;

@@ -21,7 +21,10 @@ export interface ShrinkOptions extends DataOptions {
   readonly shardId: ShardId;
   /** Required only if several replicas of the shard have data here. */
   readonly replicaId?: ReplicaId;
-  /** New address or host id of the survivor. Default: unchanged. It also moves a shard's only member. */
+  /**
+   * New address or host id of the survivor. Default: unchanged. It can also give a new address to a replica that is its
+   * shard's only member already.
+   */
   readonly target?: Target;
   /** Reports the result without changing anything. */
   readonly dryRun?: boolean;

@@ -10,7 +10,7 @@ import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types
 import { normalizedTarget } from "../../shared/types/membership.js";
 import { checkMembers, checkTarget } from "../api/index.js";
 
-/** A replica, with the membership at the end of its log. */
+/** A replica that still has its data: where its log ends, and the shard's membership at that point. */
 export interface Survivor {
   readonly replicaId: ReplicaId;
   readonly lineage: number;
@@ -29,6 +29,7 @@ export interface TokenScope {
   readonly crc32: Crc32;
 }
 
+/** The new membership of a shard that is recovered from its surviving replicas, as `planMembership` computes it. */
 export interface MembershipPlan {
   /** The survivor with the most complete log. It has every acknowledged write that any survivor has. */
   readonly source: Survivor;
@@ -47,6 +48,7 @@ export function tokenOf(survivor: Survivor, { deploymentId, shardId, crc32 }: To
   return `${text}-${checksum.toString(16)}`;
 }
 
+/** The inverse of `tokenOf`. Throws DL_ERR_INVALID_ARGUMENT if the token is damaged, or is not valid in `scope`. */
 export function parseToken(token: string, scope: TokenScope): Survivor {
   const numbers = (String(token).match(/\d+(?=[.-])/g) ?? []).map(Number);
   const [replicaId = 0, lineage = 0, lastTerm = 0, lastIndex = 0, highestId = 0, ...votingIds] = numbers;

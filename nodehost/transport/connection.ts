@@ -44,6 +44,7 @@ export interface ConnectionOwner {
   gone(): void;
 }
 
+/** The socket of a new `Connection`, the transport that it belongs to, and the owner that gets its events. */
 export interface ConnectionOptions {
   /** True if the socket connects to a host name, which needs a DNS lookup, and not to an IP address. */
   readonly needsLookup?: boolean;
@@ -59,6 +60,7 @@ export interface ConnectionOptions {
   readonly refusal?: OpError | undefined;
 }
 
+/** One TCP connection between two hosts. It runs the handshake, and then passes incoming frames to its owner. */
 export class Connection implements FrameSink, Closable {
   readonly #core: TransportCore;
   readonly #socket: Socket;

@@ -18,7 +18,10 @@ import type { TransportTls } from "./tls-link.js";
 
 /** Counters since the transport was created. */
 export interface DetailedStats extends TransportStats {
-  /** Refused frames: wrong checksum, format or block. Each one broke its connection. */
+  /**
+   * The number of frames that were refused for a wrong checksum, a wrong format, or an invalid block of log entries.
+   * Each one broke its connection.
+   */
   readonly malformedFrames: number;
   readonly refusedConnections: number;
 }
@@ -45,6 +48,7 @@ export interface Closable {
   abandon(): void;
 }
 
+/** The options of a `TransportCore`, the state that all connections of one transport share. */
 export interface CoreOptions {
   readonly env: Env;
   readonly limits: TransportLimits;
@@ -177,7 +181,10 @@ export class TransportCore {
     this.logSeldom(error.message, { peer, error: error.message }, "malformed bytes from a peer; connection broken");
   }
 
-  /** Logs a warning about a peer at most once per minute, peer and kind, because its cause is usually repeated. */
+  /**
+   * Logs a warning about a peer. The cause usually repeats, so each combination of peer and `kind` is logged at most
+   * once per minute.
+   */
   logSeldom(kind: string, fields: { readonly peer: string | undefined; readonly error: string }, text: string): void {
     if (this.#mayLog(`${fields.peer} ${kind}`)) this.env.logger.warn(fields, text);
   }
@@ -193,7 +200,7 @@ export class TransportCore {
   close(): void {
     this.#closed = true;
     this.tlsPeers?.close();
-    // Close in reverse order: if the raw socket below a TLS socket ends first, the TLS socket never closes.
+    // Close the newest first: a TLS socket wraps an older raw socket, and never closes if that one ends first.
     for (const item of [...this.#live].reverse()) item.abandon();
     this.#live.clear();
     this.counters.connections = 0;

@@ -4,7 +4,8 @@
  *   0 u32 length of the whole frame   4 u32 crc of bytes [8, length)   8 u8 kind   9 u8 version   10 u16 zero
  *  12 u64 highest durable WAL sequence of the sender when the frame was sealed   20 body …
  *
- * The memory of `FrameReader` is limited by the bytes that arrived and by `maxBytes`, never by the length in a header.
+ * The memory use of `FrameReader` is limited by the bytes that have arrived, and by `maxBytes`. It never allocates
+ * memory just because a header announces a length.
  */
 import { defined } from "../../shared/assert.js";
 import { type ByteWriter, MalformedError, putU32, putU64, u32At, u64At } from "../../shared/codec/bytes.js";
@@ -25,11 +26,12 @@ const FRAME_VERSION = 1;
 /** An incomplete frame below this size is copied, so that it does not keep a whole socket chunk in memory. */
 const TAIL_COPY_BYTES = 8192;
 /**
- * Size of the buffer in which split frames are joined. A sender starts a new frame once the current frame exceeds 1
- * MiB.
+ * Size of the buffer in which a frame that arrived in several chunks is joined. Most frames fit, because a sender
+ * starts a new frame once the current frame exceeds 1 MiB.
  */
 const JOIN_BYTES = 2 * 1024 * 1024;
 
+/** The kinds of frames that hosts send on a connection. The value is the `kind` byte of the frame's header. */
 export const FrameKind = {
   Hello: 1,
   Accept: 2,
@@ -55,12 +57,18 @@ export function beginFrame(w: ByteWriter, kind: FrameKind): number {
   return start;
 }
 
-/** Completes the header of the frame [start, end). Later frames may already follow it. */
+/**
+ * Completes the header of the frame [start, end) by filling in its length, checksum and sequence. Later frames may
+ * already follow it.
+ */
 export function sealFrame(w: ByteWriter, range: FrameRange, durableSequence: number, crc: Crc32): void {
   sealParts([w.view().subarray(range.start, range.end)], durableSequence, crc);
 }
 
-/** Completes the header of a frame that consists of `parts`. The first part contains the whole header. */
+/**
+ * Fills in the length, checksum and sequence in the header of a frame that consists of `parts`. The first part contains
+ * the whole header.
+ */
 export function sealParts(parts: readonly Uint8Array[], durableSequence: number, crc: Crc32): void {
   const head = defined(parts[0], "a frame has a header");
   putU64(head, 12, durableSequence);
@@ -74,11 +82,13 @@ export function sealParts(parts: readonly Uint8Array[], durableSequence: number,
   putU32(head, 4, sum);
 }
 
+/** The position of one frame in a writer's bytes, from `start` (inclusive) to `end` (exclusive). */
 export interface FrameRange {
   readonly start: number;
   readonly end: number;
 }
 
+/** Receives the frames that a `FrameReader` has cut out of a byte stream. */
 export interface FrameSink {
   /** A verified frame; its body begins at FRAME_HEADER_BYTES. Return false to stop reading. */
   onFrame(kind: number, frame: Uint8Array, durableSequence: number): boolean;
@@ -178,7 +188,8 @@ export class FrameReader {
     if (this.#crc(frame.subarray(8)) !== expected) throw new MalformedError("frame checksum does not match");
     if (frame[10] !== 0 || frame[11] !== 0) throw new MalformedError("reserved bytes of a frame are not zero");
     const kind = frame[8] ?? 0;
-    // All versions can read the three handshake frames. Other kinds are sent only after the handshake.
+    // Skip the version check for the three handshake frames, which all versions can read. Other kinds are sent only
+    // after the handshake.
     if (kind > FrameKind.Refuse && frame[9] !== FRAME_VERSION) {
       throw new MalformedError(`frame version ${frame[9]}, expected ${FRAME_VERSION}`);
     }

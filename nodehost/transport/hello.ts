@@ -38,7 +38,10 @@ export interface Greeting {
   readonly hello: HelloWithBuild;
 }
 
-/** A hello with the sender's build. Hosts before 0.3 and masters of 0.1 send none. */
+/**
+ * A handshake message (hello) with the sender's build: its release version and its feature levels. Hosts before 0.3 and
+ * masters of 0.1 send none.
+ */
 export interface HelloWithBuild extends Hello {
   readonly build?: HelloBuild | undefined;
   /** Sent only together with `build`. */
@@ -59,11 +62,17 @@ export interface HelloBuild extends Build {
   readonly requiredLevel: number;
 }
 
-/** The host's part of its hello. The transport adds its address, and its wire versions if they are missing. */
+/**
+ * The fields of the handshake message (hello) that the host supplies. The transport adds the address, and the wire
+ * versions if they are missing.
+ */
 export type LocalHello = Omit<HelloWithBuild, "raftAddress" | "wireVersionMin" | "wireVersionMax"> &
   Partial<Pick<Hello, "wireVersionMin" | "wireVersionMax">>;
 
-/** Throws DL_ERR_INVALID_ARGUMENT if an id has the wrong format. */
+/**
+ * Returns the full handshake message, by adding the address and the default wire versions to `local`. Throws
+ * DL_ERR_INVALID_ARGUMENT if an id has the wrong format.
+ */
 export function completeHello(local: LocalHello, raftAddress: string): HelloWithBuild {
   const { deploymentId, hostId, dataSetId, incarnation, recoveredWalSequence, build, clock } = local;
   if (!isUuid(hostId)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `hostId ${hostId}, expected a UUID`);
@@ -104,9 +113,11 @@ export function checkCompatible(local: Hello, peer: Hello): void {
  * PEER_LEVEL_MIN. If this host itself requires at least that level, nodehost/peers/peer-rules.ts refuses such a peer
  * instead, with an error that names a shorter upgrade path.
  *
- * PEER_LEVEL_MIN is not announced as the required level, because an older master exits when a peer requires a level
- * that it does not know: one new master would stop all others. The check is made here, and not in a wrapper around the
- * transport, because a custom transport may not pass the peer's build on.
+ * It would be simpler to announce PEER_LEVEL_MIN as `requiredLevel` in the hello. But an older master exits when a peer
+ * requires a level that it does not know, so one new master would stop all others.
+ *
+ * The check is made here, and not in a wrapper around the transport, because a custom transport may not pass the peer's
+ * build on.
  */
 export function checkPeerNotTooOld({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
   if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_LEVEL_MIN) return;
@@ -119,6 +130,7 @@ export function checkExpectedHost(target: Target, peer: Hello): void {
   throw new OpError("DL_ERR_UNREACHABLE", `host ${peer.hostId} answers at ${peer.raftAddress}, expected ${target}`);
 }
 
+/** Appends a Hello frame, with which each side of a connection introduces itself. */
 export function writeHello(w: ByteWriter, greeting: Greeting, crc: Crc32): void {
   const { hello, lane } = greeting;
   const start = beginFrame(w, FrameKind.Hello);
@@ -137,6 +149,7 @@ export function writeHello(w: ByteWriter, greeting: Greeting, crc: Crc32): void 
   sealFrame(w, { start, end: w.length }, 0, crc);
 }
 
+/** Decodes the body of a Hello frame. Throws MalformedError. */
 export function readHello(r: ByteReader): Greeting {
   if (r.u32() !== HELLO_MAGIC) throw new MalformedError("the peer's first frame is not a Drumline handshake");
   const lane = r.u8();
@@ -183,17 +196,20 @@ function checkRaftAddress(text: string): void {
   throw new MalformedError("hello without a usable address");
 }
 
+/** Appends an Accept frame, which tells the peer that this host accepts its handshake. */
 export function writeAccept(w: ByteWriter, crc: Crc32): void {
   const start = beginFrame(w, FrameKind.Accept);
   sealFrame(w, { start, end: w.length }, 0, crc);
 }
 
+/** Appends a Refuse frame, which tells the peer why this host refuses the connection. */
 export function writeRefuse(w: ByteWriter, error: OpError, crc: Crc32): void {
   const start = beginFrame(w, FrameKind.Refuse);
   writeError(w, error);
   sealFrame(w, { start, end: w.length }, 0, crc);
 }
 
+/** Appends the code and the truncated message of an error to the body of a frame. `readError` decodes them. */
 export function writeError(w: ByteWriter, error: OpError): void {
   w.text(error.code).text(error.message.slice(0, DETAIL_CHARS_MAX));
 }

@@ -47,7 +47,7 @@ export class Inbound implements ConnectionOwner {
     return this.#peer;
   }
 
-  /** Closes the connection of an earlier incarnation of the peer. */
+  /** Closes this connection because its peer has restarted, and has connected again as a newer incarnation. */
   replace(): void {
     this.#connection.fail(new OpError("DL_ERR_UNREACHABLE", "the peer was started again"));
   }

@@ -3,6 +3,7 @@
 import { backoffMs } from "../../shared/backoff.js";
 import { LIMITS } from "../../shared/limits.js";
 
+/** The buffer sizes, connection counts and timeouts of the transport between hosts. */
 export interface TransportLimits {
   /** Maximum unsent bytes per peer. Further messages are dropped. */
   readonly sendBufferBytesMax: number;
@@ -16,7 +17,10 @@ export interface TransportLimits {
   readonly connectionsInMax: number;
   /** Timeout for connecting and both hellos together. */
   readonly connectTimeoutMs: number;
-  /** Backoff between attempts: doubles from min to max; a random part of up to half is subtracted. */
+  /**
+   * The backoff between attempts to connect. It doubles from `reconnectMinMs` up to `reconnectMaxMs`, and each delay is
+   * shortened by a random amount of up to half.
+   */
   readonly reconnectMinMs: number;
   readonly reconnectMaxMs: number;
   /** A receiver sends an acknowledgement this long after bytes arrive. */

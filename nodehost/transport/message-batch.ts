@@ -1,7 +1,8 @@
 /**
- * Encodes the messages and pulses (see shared/raft/pulse.ts) for one peer as they are sent, and returns them for one
- * write per flush. A large batch has several frames, so that the receiver can start before the last byte arrives. Long
- * blocks of entries are not copied: they are immutable, so the socket can read them where they are.
+ * Collects the Raft messages and pulses (host-level messages, see shared/raft/pulse.ts) for one peer. Each is encoded
+ * as soon as it is added, and a flush takes all of them for one write. A large batch has several frames, so that the
+ * receiver can start before the last byte arrives. Long blocks of entries are not copied: they are immutable, so the
+ * socket can read them where they are.
  */
 import type { ByteWriter as Writer } from "../../shared/codec/bytes.js";
 import { ByteWriter } from "../../shared/codec/bytes.js";
@@ -31,6 +32,7 @@ interface Frame {
   readonly attached: Attached[];
 }
 
+/** The encoded messages for one peer that wait for the next flush. */
 export class MessageBatch implements BlockSink {
   readonly #encoder: MessageEncoder;
   readonly #crc: Crc32;
@@ -46,7 +48,7 @@ export class MessageBatch implements BlockSink {
     this.#crc = crc;
   }
 
-  /** Number of messages and pulses in the batch. */
+  /** Number of Raft messages and pulses (host-level messages) in the batch. */
   get count(): number {
     return this.#count;
   }
@@ -73,7 +75,7 @@ export class MessageBatch implements BlockSink {
     return true;
   }
 
-  /** Adds a pulse after the messages, in a frame of its own. */
+  /** Adds a pulse (a host-level message) after the Raft messages, in a frame of its own. */
   addPulse(pulse: HostPulse): void {
     const w = this.#writer;
     this.#frames.push({ start: beginFrame(w, FrameKind.Pulse), attached: [] });

@@ -51,7 +51,10 @@ const FLAG = 1;
 /** Maximum number of blocks in a Replicate message. */
 const BLOCKS_MAX = 65_536;
 
-/** Number of integers of each message type, and its valid flags. Type 0 does not exist. */
+/**
+ * Two tables, indexed by message type. `INTEGERS` is the number of integers in a message, written here as one digit per
+ * type. `FLAGS` has the flag bits that the message may set. Type 0 does not exist.
+ */
 const INTEGERS: readonly number[] = [..."075758876588585556866700667757"].map(Number);
 const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6, 29].includes(type) ? FLAG : 0));
 
@@ -64,7 +67,10 @@ export interface BlockSink {
   attach(bytes: Uint8Array): boolean;
 }
 
-/** Appends messages to a writer. Reuses one row of integers, so that encoding a message allocates nothing. */
+/**
+ * Appends messages to a writer. It reuses one array (`#row`) for the up to 8 integers of each message, so that encoding
+ * a message allocates nothing.
+ */
 export class MessageEncoder {
   readonly #row = new Float64Array(8);
 
@@ -112,7 +118,7 @@ export class MessageEncoder {
         this.#put(w, m.type, this.#extra(0, 0, 0) | flag(m.granted));
         return;
       case MessageType.InstallSnapshot: {
-        // Encode the record first: a name that is too long must not leave half a message in the writer.
+        // Encode the metadata first: it throws if a name is too long, which must not leave half a message in `w`.
         const meta = new ByteWriter(512);
         writeSnapshotMeta(meta, m.snapshot);
         this.#put(w, m.type, this.#extra(0, 0, 0));
@@ -335,7 +341,10 @@ export class MessageDecoder {
     }
   }
 
-  /** Verifies each block, and that the blocks are contiguous after (prevIndex, prevTerm) within the sender's term. */
+  /**
+   * Reads and verifies the blocks of log entries in a Replicate message. Their indexes must be contiguous from
+   * `prevIndex + 1`. Their terms must not decrease, and must lie between `prevTerm` and the sender's term.
+   */
   #blocks(r: ByteReader, shardId: number, after: ReplicatePlace): EntryBlock[] {
     const count = r.u32();
     if (count > BLOCKS_MAX) throw new MalformedError(`${count} blocks, at most ${BLOCKS_MAX}`);

@@ -40,7 +40,9 @@ export class Peer implements ConnectionOwner {
   readonly target: Target;
   /** Set by the transport while this peer is in its list of peers to flush. */
   unflushed = false;
-  /** Set by the transport while this peer is in its list of peers whose `mayWait` messages are being delayed. */
+  /**
+   * Set by the transport while it delays the flush of this peer, because a message was sent with the option `mayWait`.
+   */
   held = false;
   readonly #core: TransportCore;
   readonly #batch: MessageBatch;
@@ -77,14 +79,17 @@ export class Peer implements ConnectionOwner {
     try {
       this.#batch.add(message);
     } catch (error) {
-      // Only a name above 64 KiB can cause this. Drop the message, as an unreliable network would, and continue.
+      // Encoding fails only for a name above 64 KiB. Drop the message, as an unreliable network would, and continue.
       this.#core.counters.messagesDropped += 1;
       this.#core.env.logger.error({ target: this.target, error: toOpError(error).message }, "message not encodable");
     }
     return true;
   }
 
-  /** Adds a pulse to the batch. Returns true if the batch needs a flush. Opens a connection if there is none. */
+  /**
+   * Adds a pulse (a host-level message, see shared/raft/pulse.ts) to the batch. Returns true if the batch needs a
+   * flush. Opens a connection if there is none.
+   */
   pulse(pulse: HostPulse): boolean {
     const connection = this.#connection ?? this.#reconnect();
     if (connection?.open !== true || !this.#hasRoom(connection)) return false;
@@ -213,8 +218,8 @@ export class Peer implements ConnectionOwner {
   }
 
   /**
-   * Called when a host has connected to this host. If that host is the target, it is alive, so the backoff ends, and a
-   * connection to an earlier incarnation of it is obsolete.
+   * Called when a host has connected to this host. If that host is the target, it is evidently alive, so the reconnect
+   * backoff ends. If the target has restarted, the connection to its earlier incarnation is obsolete, and is closed.
    */
   seen(hello: Hello): void {
     if (this.target !== hello.hostId && this.target !== hello.raftAddress) return;

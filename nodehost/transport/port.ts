@@ -32,7 +32,7 @@ export interface Hello {
   readonly hostId: HostId;
   readonly dataSetId: DataSetId;
   readonly incarnation: Incarnation;
-  /** Highest WAL sequence that the sender found when it started last. */
+  /** The highest sequence number that the sender found in its write-ahead log (WAL) when it last started. */
   readonly recoveredWalSequence: number;
   /** Address at which the sender accepts connections. The receiver adds it to its address book. */
   readonly raftAddress: string;
@@ -65,8 +65,8 @@ export interface SnapshotRange {
 /** Receives events of a transport. */
 export interface TransportHandler {
   /**
-   * Messages of one frame, in order; none if the frame was a heartbeat. `durableSequence` is the sender's durable WAL
-   * sequence at the time it sent the frame.
+   * Messages of one frame, in order; none if the frame was a heartbeat. `durableSequence` is the sequence number of the
+   * last durable write to the sender's write-ahead log (WAL), at the time it sent the frame.
    */
   onMessages(from: Hello, messages: readonly WireMessage[], durableSequence: number): void;
   /**
@@ -87,8 +87,8 @@ export interface TransportHandler {
    */
   onRefused?(peer: Target, error: OpError, byPeer: boolean): void;
   /**
-   * Stores one snapshot. Reading `chunks` is the backpressure. Resolve when it is durable; a rejection ends the stream
-   * and is sent to the sender.
+   * Stores one snapshot. Chunks arrive only as fast as the handler reads `chunks`, which gives backpressure. Resolve
+   * when the snapshot is durable; a rejection ends the stream and is sent to the sender.
    */
   onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void>;
 }
@@ -97,10 +97,14 @@ export interface TransportHandler {
 export interface AddressBook {
   /** Returns `host:port` for a target; undefined if unknown. */
   resolve(target: Target): string | undefined;
-  /** Adds an address from a handshake or the registry. The highest incarnation wins. */
+  /**
+   * Adds an address from a handshake or from the masters' registry of hosts. If a host has announced several addresses,
+   * that of its highest incarnation wins.
+   */
   learn(hostId: HostId, raftAddress: string, incarnation: number): void;
 }
 
+/** The number of a transport's open connections, and its traffic since it was created. */
 export interface TransportStats {
   readonly connections: number;
   readonly messagesSent: number;
@@ -117,13 +121,14 @@ export interface Transport {
   start(handler: TransportHandler): Promise<{ readonly raftAddress: string }>;
   /**
    * Buffers a message. Never blocks or throws; drops it if the peer is unreachable or its buffer is full. With
-   * `mayWait`, it may skip the next flush, and is sent with the next message to this peer, or within a few
-   * milliseconds.
+   * `mayWait`, the message may skip the next flush. It is then sent together with the next message to this peer, or
+   * within a few milliseconds.
    */
   send(target: Target, message: WireMessage, mayWait?: boolean): void;
   /**
-   * Makes the next flush send at least an empty frame. It tells the peer that this host is alive, its incarnation, and
-   * its durable WAL sequence. Connects like `send`.
+   * Makes the next flush send at least an empty frame. The frame is a heartbeat: it tells the peer that this host is
+   * alive, which incarnation it is, and the sequence number of the last durable write to its write-ahead log (WAL).
+   * Connects like `send`.
    */
   beat(target: Target): void;
   /**
@@ -134,8 +139,9 @@ export interface Transport {
   /** Id of the host that answers at `target`, while a connection to it is open. */
   hostAt(target: Target): HostId | undefined;
   /**
-   * Hello of the host that answers at `target`, which also identifies its incarnation. Without this method, a second
-   * host that runs on a copy of the data directory cannot be told from a host that changed its address.
+   * Hello of the host that answers at `target`, which also identifies its incarnation. Without this method, two cases
+   * look the same when a known host id appears at a new address: the host has moved, or a second host runs on a copy of
+   * its data directory.
    */
   peerAt?(target: Target): Hello | undefined;
   /**

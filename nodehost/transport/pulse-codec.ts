@@ -1,5 +1,6 @@
 /**
- * Body of frames of kind Pulse, since wire version 2: u8 form, then
+ * Encodes pulses, the messages between hosts that concern no single shard. The body of a frame of kind Pulse, since
+ * wire version 2, is a u8 form, then
  *
  *   1 digest   u64 sequence, u32 count, 2 × 16 u32 sums: first hash of groups 0 … 15, then the second one
  *   2 held     u64 sequence, u16 groups, rows
@@ -14,6 +15,7 @@ import { type HostPulse, PULSE_GROUPS, type QuiescentShardRow } from "../../shar
 const FORMS = ["digest", "held", "stale", "heap"] as const;
 const ROW_BYTES = 32;
 
+/** Encodes a pulse, a message between two hosts about their quiescent (idle) shards or the sender's heap. */
 export function writePulse(w: ByteWriter, pulse: HostPulse): void {
   w.u8(FORMS.indexOf(pulse.kind) + 1);
   switch (pulse.kind) {
@@ -38,7 +40,10 @@ function writeRows(w: ByteWriter, rows: readonly QuiescentShardRow[]): void {
   for (const { shardId, term, leaderId, memberId } of rows) w.u64(shardId).u64(term).u64(leaderId).u64(memberId);
 }
 
-/** Throws MalformedError. Allocates no more than the size of the input justifies. */
+/**
+ * The inverse of `writePulse`. Throws MalformedError. A row count is checked against the size of the input, so a false
+ * count cannot cause a large allocation.
+ */
 export function readPulse(r: ByteReader): HostPulse {
   const form = r.u8();
   const pulse = readForm(r, FORMS[form - 1], form);

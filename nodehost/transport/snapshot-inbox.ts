@@ -9,6 +9,7 @@ interface Waiter {
   readonly reject: (error: OpError) => void;
 }
 
+/** The queue of an incoming snapshot's chunks. The connection pushes them, and one reader iterates over them. */
 export class SnapshotInbox implements AsyncIterable<Uint8Array> {
   readonly #want: () => void;
   #queue: Uint8Array[] = [];

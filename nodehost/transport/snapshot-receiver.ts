@@ -34,6 +34,7 @@ export interface StreamLink {
   abandon(): void;
 }
 
+/** The options of a `SnapshotReceiver`. `store` saves the snapshot, and `done` is called once, when the stream ends. */
 export interface ReceiverOptions {
   readonly env: Env;
   readonly limits: TransportLimits;
@@ -42,6 +43,7 @@ export interface ReceiverOptions {
   readonly done: (stored: boolean) => void;
 }
 
+/** Receives one snapshot from another host, verifies it, and tells the sender whether it was stored. */
 export class SnapshotReceiver {
   readonly #options: ReceiverOptions;
   readonly #inbox: SnapshotInbox;

@@ -18,6 +18,7 @@ import {
 } from "./snapshot-codec.js";
 import type { StreamLink } from "./snapshot-receiver.js";
 
+/** The options of a `SnapshotSender`, with the snapshot's header and the source of its bytes. */
 export interface SenderOptions {
   readonly env: Env;
   readonly limits: TransportLimits;
@@ -26,6 +27,7 @@ export interface SenderOptions {
   readonly signal: AbortSignal | undefined;
 }
 
+/** Sends one snapshot to another host, and waits until that host has stored it. */
 export class SnapshotSender {
   readonly #options: SenderOptions;
   #link: StreamLink | undefined;

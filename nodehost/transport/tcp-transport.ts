@@ -27,6 +27,7 @@ import type { TransportTls } from "./tls-link.js";
  */
 export const MESSAGE_DELAY_MS = 5;
 
+/** The options of the TCP transport between hosts. */
 export interface TcpTransportOptions {
   readonly env: Env;
   /** Address to listen on, `host:port`. Port 0 chooses a free one. */
@@ -36,7 +37,7 @@ export interface TcpTransportOptions {
   /** Called for each connection, because its values may change while the host runs. */
   readonly hello: () => LocalHello;
   readonly addressBook: AddressBook;
-  /** Highest durable WAL sequence of this host. Sent in every frame. */
+  /** Returns the highest durable sequence number of this host's write-ahead log (WAL). It is sent in every frame. */
   readonly durableSequence: () => number;
   readonly limits?: Partial<TransportLimits>;
   /** Encrypts all connections, and verifies both sides. Default: neither. */
@@ -47,6 +48,7 @@ export function createTcpTransport(options: TcpTransportOptions): TcpTransport {
   return new TcpTransport(options);
 }
 
+/** Carries Raft messages and snapshots between this host and other hosts over TCP, optionally with mutual TLS. */
 export class TcpTransport implements Transport, InboundTransport {
   readonly core: TransportCore;
   readonly #listenAddress: string;
@@ -282,7 +284,7 @@ function listen(server: Server, address: HostPort, onLaterError: (error: Error) 
   });
 }
 
-/** Creates the network of a host. */
+/** A function that creates the transport with which a host talks to other hosts. */
 export type TransportFactory = (setup: TransportSetup) => Transport;
 
 /** Information about the host for its transport. */

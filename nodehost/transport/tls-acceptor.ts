@@ -10,9 +10,10 @@ import { hasExpired, isHostCertificate } from "../../shared/tls/index.js";
 import type { TransportCore } from "./core.js";
 import { ONLY_THIS_HOST_USES_TLS_MESSAGE, TLS_HANDSHAKE, type TransportTls } from "./tls-link.js";
 
-/** Takes an accepted socket. If `refusal` is set, the peer only gets this error. */
+/** A callback that takes over an accepted socket. If `refusal` is set, the peer only gets this error. */
 export type AcceptedSocketHandler = (socket: Socket, refusal: OpError | undefined) => void;
 
+/** Runs the TLS handshake on incoming connections from other hosts, and checks each peer's certificate. */
 export class TlsAcceptor {
   readonly #core: TransportCore;
   readonly #enter: AcceptedSocketHandler;
@@ -22,7 +23,7 @@ export class TlsAcceptor {
   constructor(core: TransportCore, { certificates }: TransportTls, enter: AcceptedSocketHandler) {
     this.#core = core;
     this.#enter = enter;
-    // Check the peer's certificate after the handshake, because only then can the reason for a refusal be sent.
+    // TLS does not reject a bad certificate itself: only after the handshake can the reason for a refusal be sent.
     const judged = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: core.limits.connectTimeoutMs };
     this.#server = createServer({ ...judged, ...certificates.current.pem });
     this.#server.on("secureConnection", (socket) => {

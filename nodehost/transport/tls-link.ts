@@ -8,6 +8,7 @@ import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostPort } from "../../shared/input/host-port.js";
 import { type Certificates, isHostCertificate } from "../../shared/tls/index.js";
 
+/** The settings for mutual TLS between hosts. */
 export interface TransportTls {
   readonly certificates: Pick<Certificates, "current" | "follow">;
   /** Requires the dialed name or address in the peer's certificate. */
@@ -15,8 +16,9 @@ export interface TransportTls {
 }
 
 /**
- * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. With the minor version that follows, they
- * read as a frame length above HANDSHAKE_BYTES_MAX, so a host without TLS refuses them immediately.
+ * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS reads them, and the minor
+ * version that follows, as the length of a frame. That length is above HANDSHAKE_BYTES_MAX, so the host refuses the
+ * connection immediately.
  */
 export const TLS_HANDSHAKE = 0x16;
 const TLS_MAJOR = 0x03;
@@ -27,7 +29,7 @@ const KEEP_ALIVE_MS = 10_000;
 
 const BOTH = "give both sides mutualTls (tlsCa, tlsCert, tlsKey of a process), or none";
 
-/** True for the first bytes that a host without TLS gets from a peer with TLS. */
+/** True if the bytes are the start of a TLS handshake. A host without TLS recognizes a peer with TLS this way. */
 export function isTlsGreeting(bytes: Uint8Array): boolean {
   return bytes[0] === TLS_HANDSHAKE && bytes[1] === TLS_MAJOR;
 }

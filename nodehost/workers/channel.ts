@@ -8,7 +8,10 @@ import { type Answer, packThrown, type SerializedError, unpackThrown } from "./p
 
 /** A message between the two ends of a channel: a call, its cancellation, its answer, or its error. */
 export type Message<Request> =
-  /** `signal` is "live" if the call can be canceled, or the reason if it is canceled already. */
+  /**
+   * `signal` is the state of the caller's AbortSignal: "none" if there is none, "live" if the call can still be
+   * canceled, or the abort reason if it is canceled already.
+   */
   | { readonly call: number; readonly request: Request; readonly signal: "none" | "live" | SerializedError }
   | { readonly canceled: number; readonly reason: SerializedError }
   | { readonly answered: number; readonly answer: Answer }
@@ -22,12 +25,14 @@ interface OpenCall<Request> {
   readonly reject: (error: unknown) => void;
 }
 
+/** The functions with which a `Channel` posts messages to the other thread, and serves that thread's requests. */
 export interface ChannelParts<Out, In> {
   /** The port's postMessage. */
   readonly post: (message: Message<Out>, transfer: readonly ArrayBuffer[]) => void;
   readonly serve: (request: In, signal: AbortSignal) => Promise<Answer>;
 }
 
+/** One end of a request/response channel between two threads. It sends requests `Out`, and serves requests `In`. */
 export class Channel<Out extends Transfer, In> {
   readonly #parts: ChannelParts<Out, In>;
   readonly #open = new Map<number, OpenCall<Out>>();

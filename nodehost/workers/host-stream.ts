@@ -1,6 +1,7 @@
 /**
- * The host's end of a snapshot that a state machine in a worker thread saves or recovers from. Passes the state
- * machine's requests to the sink, the files or the source of the engine.
+ * When a state machine in a worker thread saves a snapshot or recovers from one, the bytes are streamed between that
+ * thread and the host. This is the host's end of the stream. It passes the state machine's requests to the engine's
+ * snapshot sink, files or source.
  */
 import type { SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/index.js";
 import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";

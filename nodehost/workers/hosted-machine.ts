@@ -1,9 +1,9 @@
 /**
  * One state machine in a worker thread, driven by requests of the host.
  *
- * Invariants: the answer to an update contains the results of the entries that were applied in about `workerAnswerMs`,
- * and at least one result, so that a long batch does not delay callers and the other state machines of the thread. If
- * an entry fails, the results before it are returned first, and the error is returned for the next update.
+ * Invariants: an update applies entries for about `workerAnswerMs`, but at least one entry, and then answers with the
+ * results so far. So a long batch does not delay callers and the other state machines of the thread. If an entry fails,
+ * the results before it are returned first, and the error is returned for the next update.
  */
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -15,6 +15,7 @@ import { type SendStreamRequest, WorkerSnapshotSink, workerSnapshotSource } from
 
 const BATCH_ENTRIES_MAX = 256;
 
+/** What a `WorkerStateMachineRunner` needs: its state machine, a way to send requests to the host, and a clock. */
 export interface WorkerStateMachineRunnerParts {
   readonly machine: StateMachineWithKind;
   readonly ask: SendStreamRequest;
@@ -23,10 +24,14 @@ export interface WorkerStateMachineRunnerParts {
   readonly onEntry: (applied: number) => void;
 }
 
+/** Runs inside a worker thread, and turns the host's requests into calls of one state machine. */
 export class WorkerStateMachineRunner {
   readonly #parts: WorkerStateMachineRunnerParts;
   readonly #prepared = new Map<number, unknown>();
-  /** Number of entries that a state machine with batches is likely to apply within `workerAnswerMs`. */
+  /**
+   * How many entries the state machine gets in one call: as many as it is likely to apply within `workerAnswerMs`, or 1
+   * if it takes no batches.
+   */
   #batchMax: number;
   #failure: { readonly error: unknown } | undefined;
 
@@ -98,8 +103,9 @@ export class WorkerStateMachineRunner {
   }
 
   /**
-   * Applies entries until `workerAnswerMs` have passed. It awaits nothing but the state machine's own promises, so that
-   * a crash of the thread is attributed to this state machine.
+   * Applies entries until `workerAnswerMs` have passed. It awaits nothing but the state machine's own promises. The
+   * thread records which state machine is running only until the first `await`, and the host needs that record to
+   * attribute a crash of the thread to this state machine.
    */
   async #updateInto(results: Result[], entries: readonly SmEntry[]): Promise<void> {
     const { now, onEntry } = this.#parts;

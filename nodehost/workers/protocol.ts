@@ -17,8 +17,9 @@ export interface ThreadSetup {
   readonly module: string;
   readonly exportName: string;
   /**
-   * Shared memory, readable after the thread has died. Element 0 is the number of the state machine whose code is
-   * running: negated during a read, and 0 if none is. Element 1 counts the entries of its batch that it has applied.
+   * Shared memory that the host can read after the thread has died, to find out what crashed it. Element 0 is the
+   * number of the state machine whose code is running, or 0 if none is. The number is negated while that state machine
+   * serves a read. Element 1 counts the entries of its current batch that it has applied.
    */
   readonly running: Int32Array;
 }
@@ -62,11 +63,12 @@ export type SerializedError =
   | { readonly text: string };
 
 /**
- * An invalid result of a state machine. Sent as text, so that the failure reads the same as for a state machine in the
- * host's main thread.
+ * Thrown when a state machine returns an invalid result. Only its text is sent to the host, so that the error message
+ * is the same as for a state machine in the host's main thread.
  */
 export class InvalidResultError extends Error {}
 
+/** Converts a thrown value to a form that can be posted to another thread. `unpackThrown` restores it. */
 export function packThrown(error: unknown): SerializedError {
   if (isOpError(error)) {
     const { code, outcome } = error;

@@ -1,13 +1,17 @@
 /**
- * Packs the entries or results of a batch into one byte array, because a message with one object per entry costs more
- * than most state machines need to apply it. Layout, in the platform's byte order: count, then for each item its number
- * (index or value) and the length of its bytes (−1 = none), all as doubles; then all bytes.
+ * Packs the entries or results of a batch into one byte array for a message between threads. Posting one object per
+ * entry would take longer than most state machines need to apply the entry.
+ *
+ * The layout starts with doubles, in the platform's byte order: the count, and then two for each item. These are its
+ * number (an entry's index, or a result's value) and the length of its bytes (−1 = none). The bytes of all items
+ * follow.
  */
 import { defined } from "../../shared/assert.js";
 import type { Result, SmEntry } from "../rsm/index.js";
 
 const NO_BYTES = -1;
 
+/** Packs a batch of log entries into one byte array, which can be transferred to a worker thread. */
 export function packEntries(entries: readonly SmEntry[]): Uint8Array {
   return pack(entries, (entry) => entry.index, commandOf);
 }
@@ -17,6 +21,7 @@ export function unpackEntries(packed: Uint8Array): SmEntry[] {
   return unpack(packed, (index, cmd) => ({ index, cmd: defined(cmd, "a command") }));
 }
 
+/** Packs the results of a batch into one byte array, which can be transferred to the host's thread. */
 export function packResults(results: readonly Result[]): Uint8Array {
   return pack(results, (result) => result.value, dataOf);
 }

@@ -48,6 +48,9 @@ class Prepared {
 
 const NOTHING_PREPARED = 0;
 
+/**
+ * Stands in for a state machine on the host's main thread, and forwards each call to the worker thread that runs it.
+ */
 export class WorkerStateMachineProxy {
   /** Resolves if this state machine is lost because another state machine has crashed the thread that they share. */
   readonly lost: Promise<void>;

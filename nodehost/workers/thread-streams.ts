@@ -10,7 +10,7 @@ import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js"
 const CHUNK_BYTES = LIMITS.workerChunkBytesMax;
 const NO_METADATA = new Uint8Array(0);
 
-/** Sends a request to the host's end of a stream. */
+/** A function with which a worker thread sends a request to the host's end of a snapshot stream. */
 export type SendStreamRequest = (request: StreamRequest) => Promise<Answer>;
 
 /** Collects small writes into chunks. Call `finish` after the state machine has written everything. */

@@ -3,10 +3,11 @@
  * maximum is reached, then it joins the thread with the fewest state machines.
  *
  * Invariants: a thread ends when its last state machine leaves. If a thread dies, the host continues. The state machine
- * whose update was running fails as if it had thrown, so that the same entry does not kill one thread after the other.
- * The other state machines are lost, and their replicas start again. If no state machine's code was running, all state
- * machines with an open request fail, or all state machines if there is none. A lookup that kills the thread fails only
- * its caller.
+ * whose update was running fails as if it had thrown. If it were simply restarted, the same entry would kill one thread
+ * after the other. The other state machines are only lost, which means that their replicas start again.
+ *
+ * If no state machine's code was running, the culprit is unknown. Then all state machines with an open request fail. If
+ * no request is open, all state machines of the thread fail. A lookup that kills the thread fails only its caller.
  */
 import { Worker } from "node:worker_threads";
 import { OpError } from "../../shared/errors.js";
@@ -25,6 +26,7 @@ export interface ThreadPoolOptions {
   readonly heapMiB: number | undefined;
 }
 
+/** The worker threads that run the state machines of one module. It chooses the thread for each new state machine. */
 export class StateMachineThreadPool {
   readonly #options: ThreadPoolOptions;
   readonly #threads = new Set<StateMachineThread>();
@@ -48,6 +50,7 @@ export class StateMachineThreadPool {
   }
 }
 
+/** The host's handle of one worker thread, which runs one or more state machines. */
 export class StateMachineThread {
   readonly #worker: Worker;
   readonly #channel: Channel<StateMachineRequest, StreamRequest>;

@@ -67,14 +67,20 @@ export class CallLimits {
     this.#memory = memory;
   }
 
-  /** Returns the options for the server. `guarded` are the options from its Guard, if it has one. */
+  /**
+   * Returns the options for the server. `guarded` are the options from the server's access control (`Guard`), if it has
+   * any.
+   */
   serverOptions(guarded: ServerOptions = {}): ServerOptions {
-    // Only the first interceptor gets the innermost call object.
+    // Ours must come first: only the first interceptor gets grpc-js's own call object, and not a wrapper.
     const interceptors = [this.#interceptor, ...(guarded.interceptors ?? [])];
     return { ...guarded, ...KEEPALIVE, "grpc.max_connection_idle_ms": IDLE_MS, interceptors };
   }
 
-  /** Sets the window of each connection of a server that is bound, and limits the number of idle connections. */
+  /**
+   * Sets the HTTP/2 flow-control window of each connection, and limits the number of idle connections. The server must
+   * already be bound to its port.
+   */
   limitConnections(server: Server): void {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };
     for (const http2Server of http2Servers.keys()) {

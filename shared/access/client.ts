@@ -26,7 +26,7 @@ export interface ClientAccess {
   readonly token?: string | undefined;
 }
 
-/** The credentials and options with which a grpc-js Client is created. */
+/** The settings of a gRPC channel: the credentials and options with which a grpc-js Client is created. */
 export interface Channel {
   readonly credentials: ChannelCredentials;
   readonly options: ChannelOptions;
@@ -42,7 +42,8 @@ export interface OwnHost {
 }
 
 /**
- * Server name for connections to an IP address. TLS does not allow an address as server name, and any other name works.
+ * A placeholder that is sent as the TLS server name when connecting to an IP address, because TLS does not allow an
+ * address there. Its value does not matter: the certificate is checked against the real address.
  */
 const NO_NAME = "address.invalid";
 

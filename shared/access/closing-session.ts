@@ -8,8 +8,8 @@ export interface PingableSession {
 
 /**
  * Keeps pings working on an HTTP/2 session that is closing. Node fails every ping of such a session, and grpc-js then
- * destroys the session with its calls (grpc-node issue 3068). The peer must also acknowledge an empty SETTINGS frame,
- * so that frame is sent in place of the ping.
+ * destroys the session with its calls (grpc-node issue 3068). So an empty SETTINGS frame is sent in place of the ping,
+ * because the peer must acknowledge that frame too.
  */
 export function pingWhileClosing(session: Http2Session): void {
   const pinging: PingableSession = session;

@@ -9,7 +9,10 @@ import type { PeerCertificate, TLSSocket } from "node:tls";
 import type { Env } from "../env/env.js";
 import { hasExpired, intermediatesOf, isTrusted, type TlsMaterial } from "../tls/index.js";
 
-/** A connection is closed this long before its certificate expires, so that the client presents its renewed one. */
+/**
+ * A connection is closed this long before its certificate expires, so that the client reconnects and presents its
+ * renewed certificate.
+ */
 const RENEW_AHEAD_MS = 20_000;
 /** Number of intermediate CAs that are remembered for resumed sessions. */
 const INTERMEDIATES_MAX = 256;
@@ -35,8 +38,8 @@ export class Connections<Key extends { once(event: "close", listener: () => void
   readonly #env: Pick<Env, "wallClockMs">;
   readonly #open = new Map<Key, Connection & { readonly intermediates: readonly X509Certificate[] }>();
   /**
-   * Intermediate CAs by fingerprint, least recently presented first. They are kept because a resumed session has only
-   * the client's own certificate.
+   * Intermediate CAs by fingerprint, least recently presented first. They are kept because a resumed TLS session has
+   * only the client's own certificate, and `distrust` needs the whole chain.
    */
   readonly #intermediates = new Map<string, X509Certificate>();
 
@@ -47,8 +50,8 @@ export class Connections<Key extends { once(event: "close", listener: () => void
   /** Tracks a connection whose handshake is complete, until it closes. */
   add(key: Key, socket: Pick<TLSSocket, "authorized" | "getPeerCertificate">): void {
     const presented = socket.getPeerCertificate(true);
-    // Node reports a resumed session without a certificate as authorized, and returns an empty object as its
-    // certificate.
+    // `authorized` alone is not enough: Node sets it even for a resumed session without a certificate, and returns an
+    // empty object as the certificate.
     const certificate = presented?.raw === undefined ? undefined : presented;
     const isVerified = certificate !== undefined && socket.authorized;
     const intermediates = isVerified ? intermediatesOf(certificate) : [];
@@ -77,7 +80,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
 
   /**
    * True if the client relies on a certificate that is refused, or soon will be. The client may have a renewed
-   * certificate by now.
+   * certificate by now, but can present it only in the handshake of a new connection.
    */
   needsHandshake(key: Key): boolean {
     const connection = this.#open.get(key);

@@ -31,7 +31,7 @@ export function openChannel(address: string, access: Access): HostChannel {
     watchTraffic: () => client.watchLine(),
     async probe(timeoutMs) {
       const target = parseHostPort(address);
-      // The connection to a Unix socket closes when its process exits.
+      // A Unix socket needs no probe, because its connection closes when the host's process exits.
       if (target === undefined || !client.isConnected) return client.isConnected;
       return await acceptsConnection(target, timeoutMs);
     },

@@ -1,8 +1,8 @@
 /**
- * The gRPC client of one address, which opens its sockets itself. grpc-js never abandons a connection attempt that gets
- * no answer, even when the channel is closed. A vanished machine would then keep a finished program alive for two
- * minutes, and a machine that freezes in the TLS handshake would keep it alive forever. After a long outage, the kernel
- * would also retry only once a minute.
+ * The gRPC client of one address, which opens its sockets itself so that it can time them out and destroy them. Left
+ * alone, grpc-js never abandons a connection attempt that gets no answer, even when the channel is closed. A vanished
+ * machine would then keep a finished program alive for two minutes, and a machine that freezes in the TLS handshake
+ * would keep it alive forever. After a long outage, the kernel would also retry only once a minute.
  *
  * The sockets also show whether bytes move while no message is complete, which distinguishes a slow link from a dead
  * one.
@@ -75,6 +75,7 @@ interface InternalChannel {
   enterIdle(): void;
 }
 
+/** A grpc-js client for one address. It adds a connect timeout, and detects whether data still moves on its sockets. */
 export class GrpcClient extends Client {
   /** The open sockets, with their counters at the last poll. */
   readonly #sockets = new Map<Socket, Counters>();
@@ -144,8 +145,8 @@ export class GrpcClient extends Client {
     for (const [socket, last] of this.#sockets) {
       const { bytesRead, bytesWritten, writeQueueSize }: Counters = Reflect.get(socket, "_handle") ?? last;
       this.#movedBytes += bytesRead - last.bytesRead;
-      // The kernel also accepts data for a dead peer, until its buffer is full. Only after that do written bytes show
-      // that the peer acknowledges them.
+      // Count written bytes only if the kernel's buffer was full. Until then the kernel accepts data even for a dead
+      // peer. Afterwards it accepts more only when the peer acknowledges data.
       if (last.writeQueueSize > 0)
         this.#movedBytes += bytesWritten - writeQueueSize - (last.bytesWritten - last.writeQueueSize);
       this.#sockets.set(socket, { bytesRead, bytesWritten, writeQueueSize });

@@ -4,7 +4,7 @@
  */
 import { ignoredOptionWarning, type OptionNames, unknownFields } from "../input/option-names.js";
 
-/** The options that every call has. */
+/** The names of the options that every call accepts, for `OptionCheck.names`. */
 export const CALL_OPTIONS: OptionNames<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };
 
 /** Maximum number of distinct warnings. It bounds the memory use if a caller's field names vary with its data. */

@@ -1,7 +1,7 @@
 /**
- * The interface through which a client uses the network. It is the layer below the stream that carries calls. So a
- * simulator that replaces this layer still runs the client's real queue and retries, and the host's real flow control
- * and admission control.
+ * The interface through which a client uses the network. It lies below the call stream, the gRPC stream that carries
+ * many calls to one host. So a simulator that replaces this layer still runs the client's real queue and retries, and
+ * the host's real flow control and admission control.
  *
  * The gRPC channel and the simulated channel both pass the contract tests in `port.test.ts`.
  */
@@ -10,7 +10,10 @@ import type { ClientEnv } from "../env/plain-env.js";
 import type { OpError } from "../errors.js";
 import type { CallOptions, Method } from "../wire/grpc.js";
 
-/** The client's end of a call stream. It emits "data", "end" and "error" like a call of grpc-js. */
+/**
+ * The client's end of a call stream, the bidirectional gRPC stream that carries many calls to one host. It emits
+ * "data", "end" and "error" like a call of grpc-js.
+ */
 export type CallsDuplex = Pick<NodeJS.ReadableStream, "on"> & {
   write(message: object): void;
   end(): void;

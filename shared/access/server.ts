@@ -1,8 +1,8 @@
 /**
  * Access control of gRPC and HTTP. A server with a certificate only accepts TLS. It identifies each caller by
- * certificate or token (`authorization: Bearer …`), and refuses calls for which the caller lacks the role in the
- * service's table, before it reads the message. The handshake requests certificates without requiring them, because a
- * failed handshake would not tell the caller what is missing.
+ * certificate or token (`authorization: Bearer …`). Each service has a table of the role that each method needs. A
+ * caller without that role is refused before the message is read. The handshake requests certificates without requiring
+ * them, because a failed handshake would not tell the caller what is missing.
  *
  * Invariant: a change of one caller's credentials (a certificate expires, a CA or token is removed, a token gets
  * another role) takes effect on that caller's open connections, and affects no other caller. Callers are checked at
@@ -52,6 +52,7 @@ type Methods = Readonly<Record<string, { readonly path: string }>>;
 /** Assigns exactly one role to each method of a service. */
 export type RoleTable<Service> = { readonly [K in keyof Service]: Role };
 
+/** The certificates and the token file with which a `Guard` identifies callers. */
 export interface GuardOptions {
   readonly mutualTls: MutualTls;
   readonly tokenFile?: string | undefined;
@@ -67,9 +68,9 @@ export const CALLER_KEY = "drumline-caller";
 const ROLE_KEY = "drumline-role";
 
 /**
- * Throws DL_ERR_PERMISSION_DENIED unless the caller has the role `needed`. Handlers use it for calls that need a higher
- * role with certain arguments. It works only on the server that the caller is connected to, because masters do not
- * forward roles.
+ * Throws DL_ERR_PERMISSION_DENIED unless the caller has the role `needed`. A handler uses it if certain arguments need
+ * a higher role than the method itself. It works only on the server that the caller is connected to, because a master
+ * that forwards a call does not pass on the caller's role.
  */
 export function demandRole(metadata: Metadata, needed: Role, what: string): void {
   const [role] = metadata.get(ROLE_KEY).map(String);
@@ -105,7 +106,9 @@ export interface AuthorizedRequest {
  */
 export class UnknownCaller extends OpError {}
 
-/** Checks the callers of one server, with its certificates and tokens. */
+/**
+ * The access control of one server. It identifies each caller by certificate or token, and checks the caller's role.
+ */
 export class Guard {
   readonly #certificates: Certificates;
   readonly #tokens: Tokens | undefined;
@@ -137,7 +140,10 @@ export class Guard {
     this.#timer = env.timers.every(REVIEW_MS, () => this.#review());
   }
 
-  /** Why the changed token file was rejected. Undefined if it is in use. @internal */
+  /**
+   * If the token file has changed and its new content was rejected, this is the reason. Undefined if the current
+   * content is in use. @internal
+   */
   get tokenRefusal(): string | undefined {
     return this.#tokens?.refusal;
   }
@@ -154,8 +160,8 @@ export class Guard {
   }
 
   /**
-   * Starts tracking the connections of a gRPC server. It must be called once the server is bound. The parameter list is
-   * part of the public type, and must not change.
+   * Starts tracking the connections of a gRPC server. It must be called once the server is bound. `_address` is unused,
+   * but the parameter list is part of the public type, and must not change.
    */
   serves(server: Pick<Server, "drain">, _address: string): void {
     const { http2Servers } = server as unknown as { readonly http2Servers: ReadonlyMap<Http2Server, unknown> };

@@ -11,6 +11,7 @@ export interface Interest {
   readonly queue: string | undefined;
 }
 
+/** The subscriptions that match a subject. Every subscription in `plain` gets the message. */
 export interface MatchedSubscriptions<T> {
   readonly plain: readonly T[];
   /** One list per queue name. Exactly one member of each list gets the message. */
@@ -24,6 +25,7 @@ interface Node<T> {
 
 const CACHED_SUBJECTS_MAX = 4096;
 
+/** The subscriptions of the embedded NATS broker, indexed by subject. NATS calls a subscription an "interest". */
 export class InterestTrie<T extends Interest> {
   readonly #root: Node<T> = emptyNode();
   readonly #cache = new Map<string, MatchedSubscriptions<T>>();
@@ -119,7 +121,10 @@ export function isBrokerSubject(subject: string): boolean {
   return tokens.every((token, at) => token !== "" && (token !== ">" || at === tokens.length - 1));
 }
 
-/** True for subjects that a `pedantic` client may publish to: valid and without wildcards. */
+/**
+ * True if the subject is valid and has no wildcards. A client that has set the NATS option `pedantic` may publish only
+ * to such subjects.
+ */
 export function isLiteralSubject(subject: string): boolean {
   return isBrokerSubject(subject) && !subject.split(".").some((token) => token === "*" || token === ">");
 }

@@ -11,10 +11,11 @@ const SLAB_BYTES = 64 * 1024;
 const COPY_BYTES_MAX = 8 * 1024;
 const CRLF = "\r\n";
 
+/** Buffers the bytes that the embedded NATS broker sends to one client, until `flush` writes them to the socket. */
 export class ClientOutput {
   readonly #socket: Socket;
   #slab = Buffer.allocUnsafeSlow(0);
-  /** The bytes [start, end) of the slab are not in `#pieces` yet. */
+  /** Small writes are copied into the buffer `#slab`. Its bytes [start, end) are not in `#pieces` yet. */
   #start = 0;
   #end = 0;
   readonly #pieces: Uint8Array[] = [];

@@ -12,6 +12,7 @@ export class ProtocolViolation extends Error {
   override readonly name = "ProtocolViolation";
 }
 
+/** The maximum sizes of a command line and of a payload that `CommandParser` accepts. */
 export interface ParserLimits {
   readonly controlLineBytesMax: number;
   readonly payloadBytesMax: number;
@@ -49,6 +50,7 @@ const EMPTY = Buffer.alloc(0);
 const COUNT = /^[0-9]{1,9}$/;
 const GAP = /[ \t]+/;
 
+/** A streaming parser for the commands (PUB, SUB and so on) that a NATS client sends to the embedded broker. */
 export class CommandParser {
   readonly #limits: ParserLimits;
   readonly #sink: CommandSink;

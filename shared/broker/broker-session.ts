@@ -17,6 +17,7 @@ import {
   type PublishCommand,
 } from "./broker-parser.js";
 
+/** The limits that the embedded NATS broker applies to each client connection. */
 export interface SessionLimits extends ParserLimits {
   readonly pendingBytesMax: number;
   readonly subscriptionsMax: number;
@@ -24,6 +25,7 @@ export interface SessionLimits extends ParserLimits {
   readonly pingsOutMax: number;
 }
 
+/** One subscription of a client of the embedded NATS broker. `sid` is the id that the client has chosen for it. */
 export interface BrokerSubscription {
   readonly session: BrokerSession;
   readonly subject: string;
@@ -68,6 +70,7 @@ export interface BrokerSessionContext {
 const NO_RESPONDERS = new TextEncoder().encode("NATS/1.0 503\r\n\r\n");
 const LINGER_MS = 1000;
 
+/** One client connection of the embedded NATS broker. It runs the client's commands, and delivers messages to it. */
 export class BrokerSession implements CommandSink {
   readonly id: number;
   readonly #owner: BrokerSessionContext;

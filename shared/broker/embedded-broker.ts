@@ -24,6 +24,7 @@ import {
   type SessionLimits,
 } from "./broker-session.js";
 
+/** The address, credentials and limits of the small NATS broker that `startEmbeddedBroker` runs in this process. */
 export interface EmbeddedBrokerOptions {
   /** Address to listen on. Default 127.0.0.1. */
   readonly host?: string;
@@ -57,6 +58,7 @@ export interface EmbeddedBrokerStats {
   readonly authErrors: number;
 }
 
+/** A running NATS broker inside this process, for trying out Drumline and for tests. */
 export interface EmbeddedBroker {
   /** `nats://host:port`, without credentials. */
   readonly url: string;
@@ -70,7 +72,7 @@ export interface EmbeddedBroker {
 const SERVER_VERSION = "2.9.0";
 const PINGS_OUT_MAX = 2;
 
-/** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+/** Starts a small NATS broker in this process. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function startEmbeddedBroker(options: EmbeddedBrokerOptions = {}): Promise<EmbeddedBroker> {
   const broker = new Broker(options);
   await broker.listen();

@@ -35,7 +35,7 @@ export interface BusLink {
   flush(done: () => void): void;
 }
 
-/** A message from the broker for one subscription. */
+/** A message that the broker has delivered for the subscription with the id `sid`. */
 export interface Delivery {
   readonly sid: number;
   readonly subject: string;
@@ -61,6 +61,7 @@ interface Subscriber {
 const INBOX_SID = 0;
 const LONGEST_TIMEOUT_MS = 2 ** 31 - 1;
 
+/** Implements `Bus` on top of a replaceable connection to a broker (`BusLink`). */
 export class BusCore implements Bus {
   readonly #env: BusCoreOptions["env"];
   readonly #onClose: () => Promise<void>;
@@ -116,8 +117,9 @@ export class BusCore implements Bus {
   }
 
   /**
-   * Must be called when the connection is lost. It counts as at least one lost message, because the number of messages
-   * that were published in the meantime is unknown. Requests in flight are rejected, because their answers may be lost.
+   * Must be called when the connection is lost. It adds at least 1 to the count of lost messages (`BusStatus.lost`),
+   * because the bus cannot know how many messages it misses while it is disconnected. Requests in flight are rejected,
+   * because their answers may be lost.
    */
   linkDown(reason: string): void {
     if (this.#link === undefined) return;

@@ -20,6 +20,7 @@ const PART = 2;
 const PART_HEADER_BYTES = 21;
 const PARTS_MAX = 0xffff;
 
+/** The limits for bus messages that are too large for the broker, and so are split into parts and reassembled. */
 export const FRAMING_LIMITS = {
   /** Size of one payload, with all its parts. */
   messageBytesMax: 32 * 1024 * 1024,
@@ -49,6 +50,7 @@ export class MessageIds {
   }
 }
 
+/** The options of `splitPayload`, which divides a large bus message into frames that the broker accepts. */
 export interface SplitOptions {
   /** Maximum size of one frame with its header. */
   readonly frameBytesMax: number;
@@ -98,7 +100,10 @@ export interface ReassemblerOptions {
   readonly limits?: Partial<FramingLimits>;
 }
 
-/** Reassembles payloads. `stream` identifies a subscription and subject: several of them may receive the same parts. */
+/**
+ * Reassembles payloads that were split into parts. Several subscriptions may receive the same parts, so they are
+ * collected separately for each `stream`, a string that identifies a subscription and subject.
+ */
 export class Reassembler {
   readonly #crc32: Crc32;
   readonly #onLost: (count: number) => void;
@@ -130,7 +135,7 @@ export class Reassembler {
   accept(stream: string, frame: Uint8Array, nowMs: number): Uint8Array | undefined {
     const reader = new ByteReader(frame);
     const kind = reader.u8();
-    // Not `subarray`: for a Buffer it returns a Buffer, whose `slice` does not copy.
+    // Avoid `subarray`: it may return a Buffer, and a handler that calls `slice` on it would get no copy.
     if (kind === WHOLE) return new Uint8Array(frame.buffer, frame.byteOffset + 1, frame.length - 1);
     if (kind !== PART) throw new MalformedError(`bus frame of kind ${kind}, expected 1 or 2`);
     const id = `${reader.u32().toString(36)}.${reader.u32().toString(36)}`;

@@ -22,6 +22,7 @@ export interface LostSubscriptionsOptions {
 const RETRY_FIRST_MS = 200;
 const RETRY_MAX_MS = 5_000;
 
+/** Tracks the subscriptions that the broker has ended on an open connection, and retries them with backoff. */
 export class LostSubscriptions {
   readonly #options: LostSubscriptionsOptions;
   /** The subject pattern of each lost subscription, by subscription id. */

@@ -5,10 +5,11 @@
  * because it buffers messages and later sends them in a stale burst, cannot be closed before the first connection, and
  * stops permanently if a server refuses the credentials.
  *
- * Invariants: there is one attempt or connection at a time, except that `move`, which switches to another server, opens
- * the next connection before it closes the current one. Attempts continue until `close`, with a random delay of 0.2 to
- * 2 s. `close` leaves no socket or timer behind, even if the broker hangs. Bytes waiting for the broker are limited by
- * LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and reconnecting logs one message.
+ * Invariants: there is one connection, or attempt to connect, at a time. The exception is `move`, which switches to
+ * another server: it opens the next connection before it closes the current one. Attempts continue until `close`, with
+ * a random delay of 0.2 to 2 s. `close` leaves no socket or timer behind, even if the broker hangs. Bytes waiting for
+ * the broker are limited by LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and reconnecting logs one
+ * message.
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";

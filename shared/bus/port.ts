@@ -38,6 +38,7 @@ export interface BusStatus {
   readonly lost: number;
 }
 
+/** The timeout and the abort signal of `Bus.request` and `Bus.ready`. */
 export interface RequestOptions {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;
@@ -46,6 +47,7 @@ export interface RequestOptions {
 /** Whether a process accepts control messages without a valid signature, or requires one. */
 export type ControlSignatures = "accept" | "require";
 
+/** The message bus (NATS) for control messages between hosts and masters. It delivers each message at most once. */
 export interface Bus {
   /** Returns the current state. A bus without connection keeps trying to connect, with a random delay. */
   status(): BusStatus;

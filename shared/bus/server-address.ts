@@ -55,8 +55,9 @@ export function serverText(server: ServerAddress): string {
 }
 
 /**
- * Returns the server's address without credentials, or undefined if it is invalid. `machine` names the machine whose
- * process uses this address. If it is given, it replaces a loopback host name in the result.
+ * Returns the server's address without credentials, or undefined if it is invalid. `machine` is the name of the machine
+ * on which this address is configured. If it is given, it replaces a loopback host name, so that `localhost:4222`
+ * becomes `nats://MACHINE:4222`.
  */
 export function serverWithoutCredentials(text: string, machine?: string): string | undefined {
   try {
@@ -88,6 +89,7 @@ export function serverIdentityOptions({ host }: Pick<ServerAddress, "host">): Se
   return { ...(isIP(host) === 0 ? { servername: host } : {}), checkServerIdentity: check };
 }
 
+/** The options of `probeServer`, which checks whether a NATS server answers at an address. */
 export interface ProbeOptions {
   readonly timers: Timers;
   readonly timeoutMs: number;
@@ -101,6 +103,7 @@ export interface ProbeOptions {
   readonly tls?: { readonly certFile?: string; readonly keyFile?: string } | undefined;
 }
 
+/** What `probeServer` has learned about a NATS server that answered. */
 export interface ProbeResult {
   /** The IP address that has answered, because a name may have several. */
   readonly address: string;

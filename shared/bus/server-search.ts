@@ -14,6 +14,7 @@ const MOVES_PER_ROUND = 4;
 const DOUBLINGS_MAX = 2;
 const JITTER = 0.5;
 
+/** Moves this process to another server of the NATS cluster when no messages from its peers arrive for too long. */
 export class NatsServerSwitcher {
   readonly #bus: Pick<Bus, "move">;
   readonly #env: Pick<Env, "now" | "random" | "logger">;

@@ -3,7 +3,7 @@
  * There are two modes:
  *
  * - "accept": a message without a valid signature is delivered with `unverified`. An invalid signature is treated like
- *   a missing one, because a forger can omit the signature.
+ *   a missing one. Refusing it would gain nothing, because a forger can simply omit the signature.
  * - "require": a message without a valid signature is dropped, and a request fails if its answer has no valid
  *   signature.
  *

@@ -13,29 +13,29 @@ const SUBJECT_CHARS_MAX = 512;
 /** The subject on which a host that does not know its deployment id asks for it. Only this subject has no such id. */
 export const DISCOVER_SUBJECT = "drumline.discover";
 
-/** From hosts to masters: full reports. */
+/** The NATS subject on which hosts send their full reports to the masters. */
 export function reportSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.report`;
 }
 
-/** From hosts to masters: changes since the last report. */
+/** The NATS subject on which hosts send the masters deltas: only the changes since their last report. */
 export function deltaSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.delta`;
 }
 
-/** From hosts to masters: results of requests. */
+/** The NATS subject on which hosts send the masters the results of the masters' requests. */
 export function resultSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.result`;
 }
 
-/** From masters to one host: requests. */
+/** The NATS subject on which the masters send requests to one host. */
 export function hostSubject(deploymentId: number, hostId: string): string {
   return `${prefix(deploymentId)}.host.${token("host id", hostId)}`;
 }
 
 /**
- * From the first leading master of a deployment to all hosts: a request to report immediately. The subject has the same
- * form as `hostSubject`, so that the NATS permissions of hosts allow subscribing to it.
+ * The NATS subject on which the first leading master of a deployment asks all hosts to report immediately. The subject
+ * has the same form as `hostSubject`, so that the NATS permissions of hosts allow subscribing to it.
  */
 export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;
@@ -46,17 +46,22 @@ export function discoverReplySubject(nonce: string): string {
   return `${DISCOVER_SUBJECT}.${token("nonce", nonce)}`;
 }
 
-/** From masters to everyone: snapshots and changes of the registry. */
+/**
+ * The NATS subject on which the masters publish snapshots and changes of the registry, their list of all hosts and
+ * shards.
+ */
 export function registrySubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.registry`;
 }
 
-/** From anyone to masters: requests for a page of the registry. */
+/** The NATS subject on which anyone can ask the masters for a page of the registry, their list of hosts and shards. */
 export function registryGetSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.registry.get`;
 }
 
-/** From a master to itself: tests its connection to the broker in both directions. */
+/**
+ * The NATS subject on which a master sends messages to itself, to test its connection to the broker in both directions.
+ */
 export function probeSubject(deploymentId: number, masterId: string | number): string {
   return `${prefix(deploymentId)}.probe.${token("master id", String(masterId))}`;
 }

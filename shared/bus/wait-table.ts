@@ -13,6 +13,7 @@ interface Wait<V> {
   readonly release: () => void;
 }
 
+/** A table of pending promises by key. Each waits until its key is settled, its timeout passes or its signal aborts. */
 export class WaitTable<V> {
   readonly #timers: Timers;
   readonly #waits = new Map<string, Wait<V>>();

@@ -51,14 +51,17 @@ export class MemoryLogStore {
   }
 }
 
-/** Duration of appends and injected faults. */
+/** The options of a LogDb in memory: its store, how long appends take, and which faults are injected. */
 export interface MemoryLogDbOptions {
   /** Default: a new, empty store. */
   readonly store?: MemoryLogStore;
   /** Duration of an append; requires `env`. Default: one microtask. */
   readonly latencyMs?: () => number;
   readonly env?: Env;
-  /** Called once after the fault "broken", or when "stuck" exceeds the write deadline. */
+  /**
+   * Called once when the log fails: after `fault` has returned "broken", or when an append for which it returned
+   * "stuck" exceeds the write deadline.
+   */
   readonly onFatal?: (error: FatalStorageError) => void;
   /**
    * Called before each append: "full" refuses it (DL_ERR_DISK_FULL), "broken" makes the log fail, "stuck" never

@@ -47,7 +47,7 @@ export function logDbSuite(name: string, make: () => Promise<LogDbUnderTest>): v
 const ONE = { shardId: 7, replicaId: 3 };
 const TWO = { shardId: 8, replicaId: 4 };
 
-/** Bootstrap record and entries 1 to `count`, in blocks of `per` entries. */
+/** Returns a replica's first update: its bootstrap record, and the entries 1 to `count` in blocks of `per` entries. */
 function first(count: number, per = 1): LogUpdate {
   const blocks = [];
   for (let i = 1; i <= count; i += per)

@@ -29,7 +29,10 @@ export const BOOTSTRAP: BootstrapRecord = {
   config: '{"a":1}',
 };
 
-/** A block whose entries contain their position: "shard/index/term/salt". */
+/**
+ * Returns a block (a batch of consecutive log entries) in which each command names its own position:
+ * "shard/index/term/salt".
+ */
 export function makeBlock(shardId: number, first: Index, term: Term, options: BlockOptions = {}): EntryBlock {
   const builder = new BlockBuilder();
   const { count = 1, salt = "", bytes = 0 } = options;
@@ -44,6 +47,7 @@ export function makeBlock(shardId: number, first: Index, term: Term, options: Bl
   return sealBlock(builder.finish(), { shardId, firstIndex: first, term });
 }
 
+/** The content of a block from `makeBlock`: how many entries it has, and a `salt` that is added to each command. */
 export interface BlockOptions {
   readonly count?: number;
   readonly salt?: string;
@@ -51,6 +55,7 @@ export interface BlockOptions {
   readonly bytes?: number;
 }
 
+/** Returns the metadata of a sample snapshot. It creates no file. */
 export function makeSnapshot(shardId: number, index: Index, term: Term): SnapshotMeta {
   const directory = `snapshot-${index}`;
   return { shardId, replicaId: 1, index, term, membership: BOOTSTRAP.initial, sizeBytes: index * 10, directory };
@@ -130,7 +135,10 @@ export class LogModel {
   }
 }
 
-/** The whole content of a LogDb in the form of LogModel.text. A damaged replica is only named. */
+/**
+ * Returns the whole content of a LogDb in the format of `LogModel.text`, so that the two can be compared. For a damaged
+ * replica it gives only the ids and the word "damaged".
+ */
 export async function logText(db: LogDb): Promise<string> {
   const { present, removed } = db.list();
   const lines: string[] = [];
@@ -183,7 +191,7 @@ function finishText(lines: readonly string[], removed: readonly string[]): strin
   return [...[...lines].sort(), `removed ${[...removed].sort().join()}`].join("\n");
 }
 
-/** Generates random appends that a host could make in the state of the model. */
+/** Generates random appends that a host could make if its log had the model's current content. */
 export class Workload {
   readonly #random: () => number;
   readonly #model: LogModel;
@@ -247,7 +255,7 @@ export class Workload {
       this.#salt += 1;
       const bytes = this.#random() < 0.2 ? this.#int(this.#bytesMax) : 0;
       const block = makeBlock(key.shardId, next, term, { count: 1 + this.#int(4), salt: String(this.#salt), bytes });
-      // Sometimes clip a block, like one that a leader cut from an older block.
+      // Sometimes drop the block's last entry, to imitate a block that a leader has cut out of an older block.
       const clipped =
         i === 0 && block.count > 1 && this.#random() < 0.2 ? block.clip(block.first, block.last - 1) : block;
       blocks.push(clipped);

@@ -8,7 +8,10 @@ export interface Delays {
   delayMs(): number;
 }
 
-/** One direction of a connection. Whenever a delay ends, the oldest data on its way arrives, so order is preserved. */
+/**
+ * One direction of a connection. Each transmission starts a timer with a random delay. Whichever timer fires, it
+ * delivers the oldest data in flight, so order is preserved.
+ */
 export class SimOrderedChannel {
   readonly #network: Delays;
   #travelling: (() => void)[] = [];

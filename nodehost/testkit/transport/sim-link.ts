@@ -15,6 +15,7 @@ import type { SimStation, SimWorld } from "./sim-world.js";
 /** Maximum number of messages kept while a connection is being opened. */
 const CONNECT_MESSAGES_MAX = 65_536;
 
+/** A simulated host's outgoing connection for Raft messages to one other host. It reconnects after failures. */
 export class SimLink {
   readonly target: Target;
   readonly #local: SimStation;

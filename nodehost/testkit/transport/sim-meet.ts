@@ -7,7 +7,10 @@ import { Lane, PEER_ERROR_PREFIX, readHello, toOpError, writeHello } from "../..
 import type { Hello } from "../../transport/port.js";
 import type { SimStation } from "./sim-world.js";
 
-/** Lets both hosts check each other's hello. Returns an error if one refused, as `local` sees it. */
+/**
+ * Lets both hosts check each other's hello (handshake message). If either host refuses the other, returns the error as
+ * `local` would see it.
+ */
 export function simulateHandshake(
   local: SimStation,
   remote: SimStation,

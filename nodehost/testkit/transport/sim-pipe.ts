@@ -10,7 +10,7 @@ import { readError, toOpError, writeRefuse } from "../../transport/hello.js";
 import type { StreamLink } from "../../transport/snapshot-receiver.js";
 import { type Delays, SimOrderedChannel } from "./sim-line.js";
 
-/** Bytes on their way before `write` returns false, like the buffers of a socket. */
+/** `write` returns false once more bytes than this are in flight. This imitates the buffers of a socket. */
 const WINDOW_BYTES = 256 * 1024;
 
 /** The part of the simulated network that a `PipeEnd` needs. */

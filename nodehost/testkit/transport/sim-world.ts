@@ -31,7 +31,7 @@ export interface SimNetworkOptions {
   readonly onDelivery?: (from: string, to: string, bytes: Uint8Array) => void;
 }
 
-/** A bound transport, as the other transports see it. */
+/** A simulated host's transport that listens at an address, as the other transports of the network see it. */
 export interface SimStation {
   readonly core: TransportCore;
   readonly address: string;
@@ -51,6 +51,7 @@ export interface SimStation {
 
 const FIRST_FREE_PORT = 20_000;
 
+/** The shared state of a simulated network: which transport listens at each address, and the injected faults. */
 export class SimWorld implements Delays {
   readonly env: Env;
   readonly knobs: SimKnobs;
@@ -72,7 +73,10 @@ export class SimWorld implements Delays {
     Object.assign(this.knobs, knobs);
   }
 
-  /** Blocks one direction between two addresses; the other one stays open. Data on its way breaks the connection. */
+  /**
+   * Blocks one direction between two addresses; the other one stays open. When data in flight meets the block, its
+   * connection breaks.
+   */
   block(from: string, to: string): void {
     const blocked = this.#blocked.get(from) ?? new Set();
     blocked.add(to);
@@ -121,7 +125,10 @@ export class SimWorld implements Delays {
     if (sender !== undefined) this.#bound.get(to)?.deliver(sender.core.hello(), bytes);
   }
 
-  /** Binds a transport to an address. Resolves port 0. Throws DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+  /**
+   * Binds a transport to an address. Port 0 is replaced with a free port. Throws DL_ERR_ADDRESS_IN_USE or
+   * DL_ERR_INVALID_ADDRESS.
+   */
   bind(wanted: string, transport: SimStation): string {
     const parsed = parseAddress(wanted);
     const port = parsed.port === 0 ? this.#nextPort++ : parsed.port;

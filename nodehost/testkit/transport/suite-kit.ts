@@ -8,6 +8,7 @@ import type { Target } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { AddressBook, Hello, SnapshotChunks, SnapshotHeader, TransportHandler } from "../../transport/port.js";
 
+/** Describes the block of log entries that `sampleBlock` builds. */
 export interface BlockSpec {
   readonly shardId: number;
   readonly firstIndex: number;
@@ -16,7 +17,10 @@ export interface BlockSpec {
   readonly cmdBytes: number;
 }
 
-/** A sealed block of application entries whose commands have the same length. */
+/**
+ * Returns a block (a batch) of application entries whose commands have the same length. The block is sealed, which
+ * means that its header has its shard id, index, term and checksum.
+ */
 export function sampleBlock(spec: BlockSpec): EntryBlock {
   const builder = new BlockBuilder();
   for (let i = 0; i < spec.count; i++) {
@@ -131,7 +135,7 @@ type Store = TransportHandler["onSnapshot"];
 export class Recorder implements TransportHandler {
   readonly received: RecordedMessage[] = [];
   readonly hellos: Hello[] = [];
-  /** `after` is the number of messages received before the pulse. */
+  /** The received pulses (host-level messages). `after` is the number of Raft messages received before the pulse. */
   readonly pulses: { readonly from: Hello; readonly pulse: HostPulse; readonly after: number }[] = [];
   readonly unreachable: Target[] = [];
   /** The error message for each entry of `unreachable`. */
@@ -217,7 +221,7 @@ export class MemoryAddressBook implements AddressBook {
   }
 }
 
-/** Checks the code of an error in assert.rejects. */
+/** Returns a predicate for `assert.rejects` that is true for an OpError with this code. */
 export function codeIs(code: string): (error: unknown) => boolean {
   return (error) => isOpError(error) && error.code === code;
 }

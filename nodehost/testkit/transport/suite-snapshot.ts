@@ -232,7 +232,7 @@ function registerEndTests(clusterTest: ClusterTest): void {
   });
 
   clusterTest("a host that closes breaks its streams on both sides", async (c) => {
-    // Both sides must notice the closed connection itself, not a lack of progress.
+    // Make the stall timeout endless, so that only noticing the closed connection can end the streams.
     const limits = { snapshotStallMs: 2_000_000_000 };
     const a = await c.host({ host: 1, limits });
     const b = await c.host({ host: 2, limits });

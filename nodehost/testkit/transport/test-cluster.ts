@@ -1,4 +1,4 @@
-/** The hosts of a test of the transport suite, and the interface of a transport under test. */
+/** Creates the hosts for one test in the transport suite, and defines the interface of a transport under test. */
 import type { Env } from "../../../shared/env/env.js";
 import type { WireMessage } from "../../../shared/raft/message.js";
 import type { DetailedStats } from "../../transport/core.js";
@@ -22,6 +22,7 @@ export interface TransportHarness {
   inject(from: Hello, to: string, bytes: Uint8Array): Promise<void>;
 }
 
+/** The options of one host in a transport test. `host` is a number from which the host's ids are derived. */
 export interface HostOptions {
   readonly host: number;
   readonly deploymentId?: number;
@@ -32,6 +33,7 @@ export interface HostOptions {
   readonly limits?: Partial<TransportLimits>;
 }
 
+/** A started host in a transport test: its transport, its identity, and the recorder of what it receives. */
 export interface TestHost {
   readonly transport: TestedTransport;
   readonly recorder: Recorder;
@@ -84,7 +86,7 @@ export class Cluster {
   delay(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.harness.env.timers.after(ms, resolve);
-      // Env timers do not keep the process alive, but this test must continue.
+      // Env timers do not keep the process alive, so a real interval does that until the delay is over.
       const keep = setInterval(() => {}, 1000);
       this.harness.env.timers.after(ms, () => clearInterval(keep));
     });
@@ -103,5 +105,5 @@ export class Cluster {
   }
 }
 
-/** Runs a test with a new cluster. */
+/** A function that registers a test, whose body gets a new cluster. */
 export type ClusterTest = (name: string, body: (cluster: Cluster) => Promise<void>) => void;

@@ -9,6 +9,7 @@ import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
 import { CONNECT_MS, HEALTHY_RESPONSE_MS } from "./timing.js";
 
+/** Says which host `askHost` asks for its ids and its replicas. */
 export interface HostIdentityRequest {
   readonly apiAddress: string;
   /** The host to which the question is relayed. Default: the host at `apiAddress` answers for itself. */
@@ -21,8 +22,8 @@ export interface HostIdentityRequest {
  * because another host may have taken over the address.
  *
  * A host before version 0.4 answers for itself, but rejects a question about another host with DL_ERR_NOT_IMPLEMENTED.
- * Its answer is accepted although its version is too old to be supported otherwise. Without that answer, `recover`
- * would mistake a running host for a lost one.
+ * Its answer is accepted although its version is too old to be supported otherwise. Without that answer, the command
+ * `recover` would mistake a running host for a lost one.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostIdentityRequest): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");

@@ -13,8 +13,9 @@ import type { ShardId } from "../../types/ids.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
- * A lane starts to reject new calls only after its oldest call has actually waited for this fraction of the timeout. An
- * estimate alone would reject a burst of cheap calls that arrives behind expensive calls.
+ * A lane (a queue of unsent calls to one shard) starts to reject new calls only after its oldest call has actually
+ * waited for this fraction of the timeout. An estimate alone would reject a burst of cheap calls that arrives behind
+ * expensive calls.
  */
 const WAITED_SHARE = 0.8;
 /** An overload ends when no call has been rejected for this fraction of a call's timeout. */
@@ -26,13 +27,14 @@ const OVERLOAD_SHARE = 0.5;
  */
 const BACKLOG_WAIT_SHARE = 0.5;
 /**
- * The fraction of its timeout that a new call may wait while the lane is overloaded. If the limit were a fixed time
- * instead, a large pool of callers that retry would never get out of the overload, however long their timeout.
+ * The fraction of its timeout that a new call may wait while the lane is overloaded. It is a fraction so that callers
+ * can wait longer by raising their timeout. With a fixed time instead, a large pool of callers that retry would never
+ * get out of the overload, however long their timeout.
  */
 const OVERLOAD_WAIT_SHARE = 0.1;
 /**
- * An object counts as hot if a lane has at least this many calls to the object, and these calls make up at least 1 /
- * `HOT_CALLS` of the lane.
+ * An object counts as hot if at least 16 calls to it wait in one lane (queue), and they make up at least 1/16 of that
+ * lane. This constant is both numbers.
  */
 const HOT_CALLS = 16;
 
@@ -44,7 +46,8 @@ export interface QueuedCall {
   readonly timeoutMs: number;
   /**
    * True if the call is safe to repeat. The limit on queued calls (`QUEUED_CALLS_MAX` in call-queue.ts) does not apply
-   * to it, only its timeout does: if the call were rejected, it would just wait for a retry instead.
+   * to it, only its timeout does: rejecting the call would gain nothing, because it would just wait for its retry
+   * instead.
    */
   readonly isRepeatable?: boolean;
   /**
@@ -69,8 +72,8 @@ export interface QueuedCall {
    */
   weight: number;
   /**
-   * The total weight that was ahead of this call when it was queued: the open calls of its shard, and the earlier calls
-   * of its lane. `CallQueue` sets it.
+   * The total `weight` of the calls that were ahead of this call when it was queued: the sent and unanswered calls of
+   * its shard, and the earlier calls in its queue (lane). `CallQueue` sets it.
    */
   ahead?: number;
   /** True if the call was sent, and the client has stopped waiting for its answer. `CallQueue` sets it. */
@@ -79,15 +82,16 @@ export interface QueuedCall {
   readonly isSettled: boolean;
 }
 
-/** The current load and progress of the shard to which a lane belongs. */
+/** The current load and progress of a shard, from which a `CallLane` estimates how long a new call would wait. */
 export interface ShardProgress {
   /** The total weight of the shard's calls that are sent and not answered. */
   readonly open: number;
-  /** When the host last served a call for which the lane had to wait. */
+  /** When the queue last made progress: the host served one of the calls that the queued calls were waiting behind. */
   readonly progressMs: number;
   readonly nowMs: number;
 }
 
+/** A FIFO queue of calls to one shard that the client has not sent yet. It also decides when calls wait too long. */
 export class CallLane<Call extends QueuedCall> {
   /** The queue consists of two stacks, because `Array.shift` moves all elements of a long array. */
   #in: Call[] = [];
@@ -156,9 +160,11 @@ export class CallLane<Call extends QueuedCall> {
   }
 
   /**
-   * True if a new call with this timeout should be rejected because it would wait too long. The wait is extrapolated
-   * from how long the oldest queued call has waited. The calls that were ahead of the oldest call have all been sent,
-   * and are treated as answered, so the estimate errs towards accepting.
+   * True if a new call with this timeout should be rejected because it would wait too long.
+   *
+   * The wait is extrapolated from the oldest queued call. If that call has waited 1 s behind 100 calls, a new call
+   * behind 300 calls is expected to wait 3 s. The 100 calls have all been sent, but some may still be unanswered. They
+   * are treated as answered, so the estimate errs towards accepting.
    */
   wouldWaitTooLong(timeoutMs: number, { open, progressMs, nowMs }: ShardProgress): boolean {
     const { first } = this;

@@ -9,9 +9,11 @@
  *
  * Invariant: one shard uses at most half of the window, but may always have one call open. Calls to a shard without a
  * quorum stay open until their timeout, and must leave the rest of the window to the other shards. When the window
- * shrinks, a shard's calls beyond its half do not count against the window. A call also waits while its shard has
- * `SHARD_WINDOW_BYTES` open in calls of the same size class (large or small), because the host has to read all those
- * bytes before it reaches a small call to another shard.
+ * shrinks, a shard's calls beyond its half do not count against the window.
+ *
+ * Each shard also has a byte limit, separately for its large and its small calls. A call waits while the shard's open
+ * calls of its size class have `SHARD_WINDOW_BYTES`. The reason is that the host has to read all those bytes before it
+ * reaches a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 import { CallLane, type QueuedCall } from "./call-lane.js";
@@ -23,8 +25,9 @@ import { NEVER } from "./fate.js";
  */
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
- * A call to an object counts as large from this size on. Other calls of this size count as large only if they are sent
- * as separate gRPC calls, so that the calls on the call stream keep their order.
+ * A call to an object counts as large from this size on. Large calls have a queue of their own, where small calls can
+ * overtake them. Proposals and reads on the call stream must keep their order, so they count as large only if they have
+ * this size and are sent as separate gRPC calls.
  */
 const LARGE_BYTES = 32 * 1024;
 /**
@@ -48,14 +51,19 @@ interface Shard<Call extends QueuedCall> {
   /** The lanes that exist. The lane that sent most recently comes last. */
   readonly lanes: CallLane<Call>[];
   /**
-   * The number of window slots that answers have freed while the shard was above its share of the window, minus two for
-   * each slot that was reused. See `#mayPass`.
+   * A credit with which the main lane can still send while the shard is above its share of the window (see `#mayPass`).
+   * Each window slot that an answer frees in that time adds 1, and each call that is sent costs 2. So every second
+   * freed slot is reused.
    */
   freedExcess: number;
   /** When the host last served a call of this shard. */
   servedMs: number;
 }
 
+/**
+ * Holds a client's calls to one host until they fit into the host's flow-control window, and rejects them under
+ * overload.
+ */
 export class CallQueue<Call extends QueuedCall> {
   readonly #send: (call: Call, nowMs: number) => void;
   readonly #reject: (call: Call) => void;
@@ -124,9 +132,12 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * The host has rejected `call` for overload. If the call had waited here for long, its lane is overloaded too.
-   * Otherwise the lane would settle at the wait that leaves too little time for the host, and every rejection would come
-   * that late. While a hot object has its own lane, the other lanes are not to blame.
+   * Called when the host has rejected `call` for overload. If the call had waited here for long, its queue (lane) is
+   * marked as overloaded too, so that it rejects new calls early. Without that, calls would keep waiting here until too
+   * little time is left for the host, and every rejection would come that late.
+   *
+   * While the calls to a hot object wait in a lane of their own, only that lane is marked, because the other lanes are
+   * not to blame.
    */
   onHostOverloaded(call: Call): void {
     const shard = this.#shardOf(call.shardId);
@@ -151,8 +162,8 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * Records that the client has stopped waiting for a sent call. The host keeps the call until its timeout, so the call
-   * still counts towards its shard's limit. It stops counting against the window, which two stuck shards would
-   * otherwise fill for that long.
+   * still counts towards its shard's limit. But it stops counting against the host's window. Otherwise two stuck
+   * shards, each with half of the window, would block all other shards until that timeout.
    */
   abandon(call: Call): void {
     call.isAbandoned = true;
@@ -238,7 +249,10 @@ export class CallQueue<Call extends QueuedCall> {
     return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;
   }
 
-  /** `progressMs` is when the host last served a call for which the visited call had to wait. */
+  /**
+   * Visits each call that is not sent yet. `progressMs` is when that call's queue last made progress: the host served
+   * one of the calls that it is waiting behind.
+   */
   forEachWaiting(visit: (call: Call, progressMs: number) => void): void {
     for (const shard of this.#turns) {
       for (const lane of shard.lanes) {
@@ -271,7 +285,8 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * True if the shard is within its limits, so that it may send the call. All shards with waiting calls get equal
-   * shares of the window. Otherwise two hot shards would take back every slot that a third shard frees.
+   * shares of the window. With a fixed limit of half the window, two busy shards could fill the window, and would take
+   * every slot that a third shard frees.
    */
   #maySend({ open, smallBytes, largeBytes }: Shard<Call>, call: Call): boolean {
     const hasSlot = open * Math.max(2, this.#turns.length) < this.#window.calls;

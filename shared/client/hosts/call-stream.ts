@@ -124,6 +124,7 @@ const ASK_WAIT_MS = 500;
 
 type Call = SingleCall | PackedCall;
 
+/** The client's end of one bidirectional gRPC stream that carries many calls to one host, with flow control. */
 export class CallStream {
   readonly #env: ClientEnv;
   readonly #duplex: CallsDuplex;
@@ -154,11 +155,14 @@ export class CallStream {
   #isScheduled = false;
   #lastId = 0;
   #rejected: Pick<Call, "reject">[] = [];
-  /** The number of calls of each shard that were rejected since the last message. The host reports them to operators. */
+  /**
+   * How many calls of each shard this client has rejected for overload since its last message. The next message takes
+   * these counts to the host, which reports them to operators.
+   */
   readonly #shed = new Map<ShardId, number>();
   /**
-   * How long the calls of each shard wait in the host's queue, in milliseconds. The values come from the answers and
-   * the host's reports since the last tick.
+   * How long the calls of each shard wait in the host's queue, in milliseconds. The values come from the host's reports
+   * and from the latency of answers, and are cleared at each `#tick`.
    */
   readonly #waits = new Map<ShardId, number>();
   #askedWaitsMs = NEVER;
@@ -281,7 +285,7 @@ export class CallStream {
         void this.#awaitSeparate(call, separate);
         return;
       }
-      // Later calls for the shard must not overtake this one in an earlier block.
+      // End the shard's current batch. A later call that joined it would overtake this call.
       if (this.#lastBlocks.size > 0) this.#lastBlocks.delete(call.shardId);
       this.#begin(call);
     } else if (this.#lastBlocks.get(call.shardId)?.add(call) !== true) {
@@ -401,7 +405,7 @@ export class CallStream {
     if (sent === undefined) return;
     const latencyMs = this.#usedMs - sent.sentMs;
     this.#gathering.onAnswer(latencyMs);
-    // Hosts before version 0.9 report no waits, so the client also learns from its own answers.
+    // Hosts before version 0.9 do not report their queue waits, so a slow answer's latency counts as one too.
     if (latencyMs >= GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
     const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
@@ -535,8 +539,9 @@ export class CallStream {
   }
 
   /**
-   * Extends the progress time of a sent call while it is probably still in the host's queue, which is until the call is
-   * older than the queue wait of its shard. So a call that was lost is given up, even if the shard answers later calls.
+   * Counts a sent call as making progress while it is probably still in the host's queue. For example, if the shard's
+   * calls wait 3 s there, the call makes progress until 3 s after it was sent. After that it does not, so a call that
+   * was lost is given up, even if the shard answers later calls.
    */
   #updateProgress(call: Call, nowMs: number): void {
     const waitMs = this.#waits.get(call.shardId);
@@ -573,9 +578,9 @@ export class CallStream {
 
   /**
    * Stops using the stream if it is mute: a reply is overdue for longer than `CONNECT_MS`, although the host answers
-   * pings. That happens when a proxy has lost the stream. The time is counted in ticks, so that a pause of this process
-   * does not count. Later calls get another stream. Calls that were already sent keep waiting until their timeout,
-   * because the host may only be slow.
+   * pings. That happens when a proxy has lost the stream. The time is measured by counting calls of `#tick`, one every
+   * `POLL_MS`, so that a pause of this process does not count. Later calls get another stream. Calls that were already
+   * sent keep waiting until their timeout, because the host may only be slow.
    */
   #leaveIfMute(): void {
     const { liveness, isClosed } = this.#connection;

@@ -17,6 +17,7 @@ export class SilentHostError extends OpError {
   }
 }
 
+/** A client's gRPC channel to one host, together with the detection of whether that host still responds. */
 export class Connection {
   readonly address: string;
   readonly env: ClientEnv;
@@ -27,7 +28,10 @@ export class Connection {
   readonly #closed = new AbortController();
   #silence: SilentHostError | undefined;
 
-  /** Connects at the first call. Give `onSilent` if calls can go to other hosts. */
+  /**
+   * Connects at the first call. `onSilent` is called when the host stops responding. Pass it only if calls can go to
+   * other hosts, because calls then stop waiting for a silent host.
+   */
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;
     this.env = clientEnvOf(access);

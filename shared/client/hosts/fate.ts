@@ -5,9 +5,9 @@
  *
  * A frozen host and a host that runs a slow call look the same: both are silent, and their kernel accepts connections.
  * Quick calls must move from such a host to another host. The slow call must stay, because it would block the next host
- * too, and two blocked hosts cost every shard on them its quorum.
+ * too. With two hosts blocked, a shard with two of its three replicas on them has no quorum.
  *
- * This file is pure. All times are milliseconds on the client's clock.
+ * The functions in this file have no side effects. All times are milliseconds on the client's clock.
  */
 import { LIMITS } from "../../limits.js";
 import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MS, SILENCE_MS } from "./timing.js";
@@ -30,7 +30,10 @@ export interface AttemptState {
   readonly isSent: boolean;
   /** When the attempt was sent, or when it began to wait if it is not sent yet. */
   readonly startedMs: number;
-  /** How long the attempt may make no progress. For a call that cannot be repeated, the limit lasts until `endMs`. */
+  /**
+   * How long the attempt may go without progress. A call that cannot be repeated has only this one attempt, so its
+   * limit lasts until `endMs`.
+   */
   readonly limitMs: number;
   /** The deadline of the whole call. */
   readonly endMs: number;
@@ -80,8 +83,9 @@ export function decideAttemptAction(
 }
 
 /**
- * A call that runs application code only on the host that receives it, and so may block that host's event loop. A
- * proposal is not such a call, because every replica applies it.
+ * Describes a call that runs application code only on the host that receives it, and so may block that host's event
+ * loop. Repeating it elsewhere may block another host. A proposal is not such a call: every replica applies it,
+ * whichever host receives it.
  */
 export interface BlockingCall {
   readonly timeoutMs: number;
@@ -100,8 +104,8 @@ export interface BlockingCall {
 export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
   // A call that may have blocked two hosts must not block a third.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;
-  // A timeout above the default is how a caller announces a slow call.
+  // A quick method moves immediately, unless its caller has announced a slow call with a timeout above the default.
   if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER;
-  // Another host gets the last moments of the call, because this host may be frozen permanently.
+  // Stop waiting shortly before the deadline and try another host, because this host may be frozen permanently.
   return endMs - HEALTHY_RESPONSE_MS;
 }

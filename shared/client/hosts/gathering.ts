@@ -1,7 +1,8 @@
 /**
  * Decides whether new calls are delayed while other calls are in flight, so that they can share a message, as in
- * Nagle's algorithm. A message costs both sides as much as dozens of calls in it, and causes event loop iterations and
- * flushes on three hosts. Without the delay, the calls of a busy client split into ever smaller messages.
+ * Nagle's algorithm. For client and host, the fixed cost of a message equals that of dozens of calls in it. Each
+ * message also causes event loop iterations and flushes on the three hosts that replicate its writes. Without the
+ * delay, the calls of a busy client split into ever smaller messages.
  *
  * Invariant: a call is delayed by at most twice the host's lowest recent latency, so slow writes hardly delay quick
  * reads. Calls that hang, such as those to a shard without a quorum, cause no delay.
@@ -16,8 +17,12 @@ export const BATCH_DELAY_MAX_MS = 10;
 /** A call that has been unanswered for this long counts as hanging. New calls are not delayed for its sake. */
 export const HANGING_MS = 100;
 
+/** Decides how long a client delays new calls to a host, so that more calls can share one message. */
 export class CallBatchingPolicy {
-  /** The shortest latency in the last period that had answers, and in the current period. */
+  /**
+   * `#shortestMs` is the shortest latency in the last measuring period that had answers. `#shortestSinceMs` is the
+   * shortest latency in the current period, which began at the last `tick`.
+   */
   #shortestMs = 0;
   #shortestSinceMs = Number.POSITIVE_INFINITY;
   #hanging = 0;

@@ -132,7 +132,8 @@ export class HostClient {
 
   /**
    * Proposes bytes, or a string, which is encoded as UTF-8. Resolves when the command is applied on this host. Within a
-   * session, each series is applied once.
+   * session, a proposal is applied only once, even if it is repeated with the same series id (its sequence number in
+   * the session).
    */
   propose(shardId: ShardId, command: BytesInput, options?: ProposeOptions): Promise<ProposeAnswer> {
     try {
@@ -198,9 +199,9 @@ export class HostClient {
   }
 
   /**
-   * Queries the state machine. The answer reflects every write that was acknowledged before the read began, or at least
-   * `maxAgeMs` before it. With `stale` the answer may be arbitrarily old. Resolves to undefined if the app's `lookup`
-   * returned nothing.
+   * Queries the state machine. The answer reflects every write that was acknowledged before the read began. With
+   * `maxAgeMs`, it may miss the writes of the last `maxAgeMs` milliseconds before that. With `stale` the answer may be
+   * arbitrarily old. Resolves to undefined if the app's `lookup` returned nothing.
    */
   read(
     shardId: ShardId,
@@ -418,9 +419,9 @@ export class HostClient {
 
   /**
    * Starts a replica on the host, with the state machine of `app`, which the host must offer. A witness has no app. The
-   * three forms are those of NodeHost.startReplica: with all initial members and `join` false, the first start of a new
-   * shard; without members and `join` true, the first start of a member that was added later; without members and
-   * `join` false, a restart.
+   * call has the same three forms as NodeHost.startReplica. For the first start of a new shard, pass all initial
+   * members and `join` false. For the first start of a member that was added later, pass no members and `join` true.
+   * For a restart, pass no members and `join` false.
    *
    * There is no time limit without `timeoutMs`. After a timeout that the host reports (outcome `rejected`) the replica
    * does not run.
@@ -570,8 +571,9 @@ export class HostClient {
   }
 
   /**
-   * Makes the host's replica read its stored data, as part of a scrub, and returns the progress. The data is read once
-   * for each `index` that `markState` has returned. @internal
+   * Makes the host's replica read its stored data, as part of a scrub, and returns the progress. `index` is a result of
+   * `markState`. The data is read only once for each such index, so the call can be repeated to poll the progress.
+   * @internal
    */
   async readDataAt(
     shardId: ShardId,
@@ -601,8 +603,9 @@ export class HostClient {
   }
 
   /**
-   * Follows who leads the shards of this host: one item for each replica first, then one for each change. `replicaId`
-   * is the replica on this host, and `leaderId` is 0 while it knows no leader. Throws when the connection is lost.
+   * Yields the leaders of the shards on this host: one item for each replica first, then one for each change.
+   * `replicaId` is the replica on this host, and `leaderId` is 0 while it knows no leader. Throws when the connection
+   * is lost.
    */
   async *watchLeaders(options?: { readonly signal?: AbortSignal }): AsyncGenerator<{
     readonly shardId: ShardId;

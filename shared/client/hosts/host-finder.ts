@@ -1,7 +1,7 @@
 /**
- * Finds the hosts from which a ShardRegistry may stream the registry, and so decides which deployment a client talks
- * to. The seeds are the host addresses that the application has configured. Hosts are asked concurrently, so the waits
- * for silent hosts do not add up.
+ * Finds the hosts from which a ShardRegistry may stream the registry (the list of the deployment's hosts and shards),
+ * and so decides which deployment a client talks to. The seeds are the host addresses that the application has
+ * configured. Hosts are asked concurrently, so the waits for silent hosts do not add up.
  *
  * Invariants:
  * - The client starts with the deployment that most of the answering seeds report. A host that reports no deployment is
@@ -21,6 +21,7 @@ import { HEALTHY_RESPONSE_MS } from "./timing.js";
  */
 const GROUP_HOSTS = 16;
 
+/** The callbacks with which a `HostFinder` asks hosts for their deployment, and reports what it finds. */
 export interface HostFinderOptions {
   readonly env: ClientEnv;
   /** Resolves to the deployment of a host, 0 if it names none. Rejects if the host does not answer. */
@@ -36,6 +37,7 @@ export interface HostFinderOptions {
 /** The deployment id that each host has reported, by the host's address, in the order of the answers. */
 type Answers = Map<string, number>;
 
+/** Finds hosts that answer and belong to the client's deployment, starting with the configured addresses (seeds). */
 export class HostFinder {
   readonly #seeds: readonly string[];
   readonly #options: HostFinderOptions;
@@ -63,9 +65,9 @@ export class HostFinder {
   }
 
   /**
-   * Asks each host once, and yields the addresses of the answering hosts of the client's deployment, seeds first.
-   * Throws DL_ERR_DEPLOYMENT_MISMATCH if the client has no deployment yet, and no deployment has a majority among the
-   * answering seeds.
+   * Asks each host once for its deployment, and yields the address of each host that answers with the client's
+   * deployment. The configured addresses (seeds) come first. Throws DL_ERR_DEPLOYMENT_MISMATCH if the client has no
+   * deployment yet, and no deployment has a majority among the answering seeds.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;

@@ -56,7 +56,10 @@ export class HostLink {
     this.#metadata = metadata;
   }
 
-  /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. Mutates `question`. */
+  /**
+   * Sends a proposal, a read or another call that the call stream can carry. The answer has the same field as the
+   * question: for example, `{ read }` is answered with `{ read }`. Mutates `question`.
+   */
   async ask(shardId: ShardId, question: StreamCallRequest, limit: CallLimit): Promise<AnswerSent> {
     return await this.askFor(shardId, question, limit, unchanged);
   }
@@ -344,8 +347,9 @@ export interface ClientCallOptions {
 }
 
 /**
- * The option under which an attempt passes the repeatable call to which it belongs (`CallLimit.parent`). The key is a
- * symbol, so that applications cannot pass it.
+ * The key of an internal call option. A call that is safe to repeat consists of attempts on single hosts, and this
+ * option links an attempt to that whole call (`CallLimit.parent`). The key is a symbol, so that applications cannot
+ * pass it.
  */
 export const PARENT_CALL = Symbol("parent");
 
@@ -354,7 +358,10 @@ export interface AttemptOptions extends ClientCallOptions {
   readonly [PARENT_CALL]?: RepeatableCall | undefined;
 }
 
-/** Like `createCallLimit`, for a call that may be one attempt of several. */
+/**
+ * Returns the time limits of one call to one host, as `createCallLimit` does. If the call is one attempt of a
+ * repeatable call, the result also refers to that whole call.
+ */
 export function createAttemptLimit(timeoutMs: number, options: AttemptOptions | undefined): CallLimit {
   return createCallLimit(timeoutMs, options?.signal, options?.[PARENT_CALL]);
 }

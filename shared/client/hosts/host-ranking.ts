@@ -40,6 +40,7 @@ interface Distance {
   readonly dueMs: number;
 }
 
+/** Decides in which order a client tries the hosts of a shard, from their round-trip times and recent failures. */
 export class HostRanking {
   readonly #distances = new Map<string, Distance>();
   readonly #avoidedUntilMs = new Map<string, number>();

@@ -6,8 +6,8 @@
  * A host that misses a ping while its kernel still accepts connections is blocked. This file only observes, and fate.ts
  * decides what happens to the calls.
  *
- * Invariant: a pause of the client's process never makes a host count as silent. That is why silence is measured in
- * timer ticks, and not in elapsed time.
+ * Invariant: a pause of the client's process never makes a host count as silent. That is why silence is measured by
+ * counting timer ticks, and not in elapsed time: no ticks fire during a pause.
  */
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
@@ -35,6 +35,7 @@ interface Probes {
   readonly acceptsConnection?: (() => Promise<boolean>) | undefined;
 }
 
+/** Detects that one host has stopped responding, by pinging it when it sends nothing while an answer is expected. */
 export class Liveness {
   readonly #env: ClientEnv;
   readonly #ping: () => Promise<boolean>;
@@ -69,8 +70,8 @@ export class Liveness {
   }
 
   /**
-   * True from when the host is found silent until it responds again. Only calls of this method ping a silent host, so a
-   * host that nobody needs costs nothing.
+   * True from when the host is found silent until it responds again. As a side effect, it pings a silent host to find
+   * out whether it is back. Only calls of this method do that, so a silent host that nobody needs costs nothing.
    */
   isSilent(): boolean {
     if (this.#isSilent && this.#env.now() - this.#pingedMs >= POLL_MS) this.#startPing();
@@ -112,7 +113,10 @@ export class Liveness {
     this.#isSilent = false;
   }
 
-  /** Monitors the host on behalf of the dependant. Returns the function that removes the dependant. */
+  /**
+   * Monitors the host whenever `dependant` waits for an answer, and tells `dependant` if the host falls silent. Returns
+   * the function that removes `dependant` again.
+   */
   add(dependant: LivenessListener): () => void {
     this.#dependants.add(dependant);
     this.#startTicks();

@@ -15,7 +15,10 @@ import type { QueuedCall } from "./call-lane.js";
 import { type AttemptState, NEVER } from "./fate.js";
 import { BATCH_DELAY_MAX_MS } from "./gathering.js";
 
-/** The longest timeout that a repeatable call gives a host. It bounds how long a stuck replica keeps an abandoned attempt. */
+/**
+ * The longest timeout that is sent to a host with a call that is safe to repeat. The client may abandon the attempt and
+ * try another host. This limit bounds how long a stuck replica then keeps the abandoned attempt.
+ */
 const HOST_TIMEOUT_MAX_MS = 600_000;
 /**
  * All calls in a block (a batch of object calls) get the earliest of their deadlines. A call may lose this fraction of
@@ -103,7 +106,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   /** Set when the call joins the queue. */
   askedMs = Number.NaN;
   startedMs = Number.NaN;
-  /** When the call was written to the stream. It is not set for a call in a block, because the block has the time. */
+  /** When the call was written to the stream. It is not set for a call in a batch, which uses `CallBlock.sentMs`. */
   sentMs = 0;
   timeoutMs = 0;
   /** The time limit of the attempt. */
@@ -151,9 +154,11 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   }
 
   /**
-   * True if the host is sent a longer timeout than the attempt's limit. The host needs the caller's whole timeout to
-   * decide whether its backlog is too long for the call. A host that forwards the call gets only the attempt's limit,
-   * because only that host can see that the target host is silent.
+   * True if the host is sent a longer timeout than the limit of this one attempt. The host needs the caller's whole
+   * timeout to decide whether its backlog is too long for the call.
+   *
+   * A host that forwards the call gets only the attempt's limit. The client cannot see that the target host is silent,
+   * so the forwarding host must end the attempt in time.
    */
   get #outlastsAttempt(): boolean {
     return this.attemptMs < this.timeoutMs && !this.isForwarded;
@@ -164,7 +169,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   }
 
   get endMs(): number {
-    // The condition also covers a call without a time limit, for which the difference is not a number.
+    // Compare before subtracting: for a call without a time limit both are Infinity, and their difference is NaN.
     const graceMs = this.isSent && this.#withGraceMs > this.attemptMs ? this.#withGraceMs - this.attemptMs : 0;
     return this.askedMs + this.timeoutMs + graceMs;
   }
@@ -253,6 +258,7 @@ export function createSingleCall(
   return call;
 }
 
+/** True if the call is sent in a `CallBlock`, a batch of object calls to one shard. */
 export function isPacked(call: SingleCall | PackedCall): call is PackedCall {
   return "key" in call.content;
 }
@@ -263,10 +269,12 @@ export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: numbe
   return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
 }
 
+/** Returns the request message of a call that is sent individually, with its id and its remaining timeout. */
 export function singleToWire(call: SingleCall, id: number, nowMs: number): CallSent {
   call.sentMs = nowMs;
   innerRequestOf(call.content).timeoutMs = call.leftMs(nowMs);
-  // No copy: in Node 20 each `{ ...question, id }` has a hidden class of its own, which slows down all its readers.
+  // Mutate the request instead of copying it. In Node 20 each `{ ...question, id }` gets a hidden class of its own,
+  // which slows down all code that reads these objects.
   const sent: CallSent = call.content;
   sent.id = id;
   return sent;
@@ -300,8 +308,9 @@ export class CallBlock {
   }
 
   /**
-   * Adds the call to the block. Returns false if the block is sent or full, or if the call's deadline or header does
-   * not match, so that the call needs a new block.
+   * Adds the call to the block. Returns false if the call needs a new block: this block is sent or full, the call's
+   * deadline is too far from the others, or the call differs in a field that the block sends once for all calls, such
+   * as the caller.
    */
   add(call: PackedCall): boolean {
     if (this.#packing === undefined || this.calls.length === LIMITS.blockCallsMax) return false;

@@ -13,8 +13,8 @@ export const GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
 export const HEALTHY_RESPONSE_MS = 1_000;
 /**
- * A host counts as silent if it sends nothing for this long while an answer is expected. This is also how long an
- * attempt of a repeatable call may make no progress.
+ * A host counts as silent if it sends nothing for this long while an answer is expected. A call that is safe to repeat
+ * also moves to another host after this long without progress.
  */
 export const SILENCE_MS = 2_000;
 /**

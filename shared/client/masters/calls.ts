@@ -16,6 +16,7 @@ const PAUSE_MS = 200;
 const CONNECT_MS = 1_000;
 const LAST_CONNECT_MS = 3_000;
 
+/** The timeout and the abort signal of one call to the masters. The timeout covers all its retries. */
 export interface MasterCallOptions {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;

@@ -48,7 +48,10 @@ export interface KeyspaceRestoreRequest {
   readonly placement: readonly string[];
   readonly region: string;
   readonly shards: number;
-  /** The first slot of each shard's range of slots. Omitted if all ranges have the same size. */
+  /**
+   * Keys are hashed to slots, and each shard has a range of slots. This lists the first slot of each range. Omitted if
+   * all ranges have the same size.
+   */
   readonly firstSlots?: readonly number[];
   readonly isKeyspace: boolean;
 }
@@ -64,7 +67,7 @@ export interface RestoringShard {
   readonly waiting: string;
 }
 
-/** See BackupPart in proto/backups.proto. @internal */
+/** One piece of a backup that is streamed to a client; see BackupPart in proto/backups.proto. @internal */
 export interface BackupPart {
   readonly id: string;
   readonly done: number;
@@ -184,7 +187,8 @@ export class BackupCalls {
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
     const { firstSlots = [] } = order;
-    // Masters before 0.4 would ignore the slots and make equal ranges, but they reject a request for 0 shards.
+    // Masters before 0.4 would ignore `firstSlots` and make equal ranges. Sending `shards: 0` makes them reject the
+    // request instead.
     const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : order.shards };
     const request = {
       ...order,

@@ -89,8 +89,8 @@ const DEFAULT_HOLD_MS = 600_000;
 /**
  * The admin client of a deployment: manages its shards, keyspaces, hosts and backups through the masters.
  *
- * Rejects with OpErrors. A call that certainly had no effect is retried within its timeout. Callers may repeat every
- * call, too; `createShard` and `createShards` only with the same `key`.
+ * Rejects with OpErrors. A call that certainly had no effect is retried within its timeout. Callers may safely repeat
+ * every call, too. To repeat `createShard` or `createShards`, they must pass the same `key`.
  *
  * @example
  * ```ts
@@ -142,7 +142,7 @@ export class MasterClient {
 
   /**
    * Returns which actions the masters take on the shards and which they do not take, with the reasons. With `dryRun`
-   * they calculate a new plan, as if the scheduler were not paused. Changes nothing.
+   * the masters calculate a new plan, as if the scheduler were not paused. Changes nothing.
    */
   async plan(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
@@ -443,7 +443,7 @@ export class MasterClient {
   /**
    * Changes the desired members or placement of all shards of a keyspace, or of none if one change would be refused.
    * With `shards` the masters split shards, one at a time; `waitForSplits` waits for that. Resolves to a description of
-   * what will happen. Rejects with DL_ERR_VERSION below feature level 3, and with `shards` below level 4.
+   * what will happen. Rejects with DL_ERR_VERSION below feature level 3, or below level 4 if `shards` is given.
    */
   async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeKeyspace);
@@ -552,7 +552,10 @@ export class MasterClient {
     return await this.#setHosts(hosts, { wanted: "removed" }, options);
   }
 
-  /** In a large outage, declares silent hosts lost, so that their shards are repaired. `undo` withdraws that. */
+  /**
+   * Declares silent hosts lost, so that the masters repair their shards even during a large outage. `undo` withdraws
+   * the declaration.
+   */
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.acknowledge);
     const request = {
@@ -576,7 +579,10 @@ export class MasterClient {
     return await this.#changeMasters("remove", raftAddress, options);
   }
 
-  /** Lets the masters plan again after `drumline master recover`. Call it with `dryRun` first, and read the plan. */
+  /**
+   * Confirms a recovery of the masters' own state (`drumline master recover`), so that they resume planning changes.
+   * Call it with `dryRun` first, and read the plan.
+   */
   async confirmRecovery(options: ConfirmRecoveryOptions): Promise<MastersRecovery> {
     const request = {
       deploymentId: options.deploymentId ?? 0,

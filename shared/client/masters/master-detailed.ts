@@ -44,7 +44,7 @@ import type {
   WaitOptions,
 } from "./master-types.js";
 
-/** A result with the description of what will happen. */
+/** The result of an admin request, extended by `plan`: sentences that describe what will happen. */
 export type Planned<Result> = Readonly<Result & { plan: readonly string[] }>;
 
 /** Each method does the same as the MasterClient method of that name, but resolves to the masters' whole answer. */

@@ -45,8 +45,9 @@ export class MasterLink {
   }
 
   /**
-   * Calls `poll` repeatedly until it returns `done`. The masters may have no leader in the meantime. The default
-   * timeout restarts whenever `progress` grows. A timeout that the caller has set limits the whole wait.
+   * Calls `poll` repeatedly until it returns `done`. Unless `failFast` is set, it keeps polling while the masters are
+   * unavailable or have no leader. The default timeout restarts whenever `progress` grows. A timeout that the caller
+   * has set limits the whole wait.
    */
   async until<T>(
     options: WaitOptions<never> | undefined,
@@ -112,6 +113,7 @@ export function auditRequestFields(options: AuditOptions | undefined) {
   return { reason: options?.reason ?? "", by: options?.by ?? callerName() };
 }
 
+/** Returns the request fields `reason` and `by`, which go into the masters' history, and `dryRun`. */
 export function auditAndDryRunFields(options: OrderOptions | undefined) {
   return { ...auditRequestFields(options), dryRun: options?.dryRun === true };
 }

@@ -99,7 +99,7 @@ export function checkQueryOptions(check: OptionCheck, options: object | undefine
 export function checkChangeOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
-    // Whoever asks for a dry run must never get the change.
+    // Reject a misspelled or unsupported `dryRun`: ignoring it would really make the change.
     if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
       throw invalid(
         names["dryRun"] === true

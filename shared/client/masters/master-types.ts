@@ -41,7 +41,10 @@ export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCa
   readonly storage?: ObjectStorage;
   /** Number of shards, which can be raised later and never lowered. With "auto" the masters choose it. Default 16. */
   readonly shards?: number | "auto";
-  /** Existing shards that already have the objects, in the order of their slots. Default: new shards. */
+  /**
+   * Existing shards that already have the objects, in the order of their slots (the hash ranges of their keys).
+   * Default: new shards.
+   */
   readonly existingShards?: readonly ShardRef[];
 }
 
@@ -77,7 +80,10 @@ export interface MoveReplicaOptions extends OrderOptions {
   /** The replica's current host and its new host. Each is an id, a prefix of an id, or a Raft address. */
   readonly from: string;
   readonly to: string;
-  /** Accepts the new host even if more members of the shard then share a machine, a zone or a label. Default false. */
+  /**
+   * Accepts the new host even if more members of the shard than before then share a machine, a zone or a host label.
+   * Default false.
+   */
   readonly force?: boolean;
 }
 
@@ -307,7 +313,7 @@ export interface DetailedStatus extends MastersStatus {
   readonly unverifiedSenders: readonly { readonly sender: string; readonly reason: string }[];
   /** The spare masters, which can replace a lost master. `state` is "ready", "silent", "joining" or "voter". */
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
-  /** What the replacement of a master by a spare waits for. */
+  /** If a spare master is to replace a lost master, this says what the replacement is waiting for. */
   readonly replacement: string;
   /** The status of the backups. Masters before version 0.4 do not report it. */
   readonly backup?: BackupStatus | undefined;
@@ -315,7 +321,10 @@ export interface DetailedStatus extends MastersStatus {
   readonly accessNotes?: readonly string[];
   /** When the certificates expire. Absent if the deployment uses none, or if the master is older than version 0.4. */
   readonly certificates?: CertificateStatus | undefined;
-  /** The objects of each keyspace. The figures cover `shardsReported` shards: hosts of version 0.2 report none. */
+  /**
+   * Statistics about the objects of each keyspace. They cover only `shardsReported` of its `shards`, because hosts of
+   * version 0.2 report no such figures.
+   */
   readonly keyspaces: readonly {
     readonly name: string;
     readonly shards: number;
@@ -403,15 +412,15 @@ export interface RecoverShardsOptions extends OrderOptions {
   /** Default: all shards that have lost their quorum. The default `survivor` is the replica with the longest log. */
   readonly shards?: readonly { readonly shard: ShardRef; readonly survivor?: number }[];
   /**
-   * Hosts, by id or name, whose replicas count as lost even though they are known to run. Without this option, the
-   * recovery of a shard with such a replica is refused.
+   * Hosts, by id or name, whose replicas the recovery treats as lost even though they are known to be running. Without
+   * this option, the recovery of a shard with such a replica is refused.
    */
   readonly giveUp?: readonly string[];
   /** The `planHash` that a dry run has returned. Nothing is done if the plan has changed since. */
   readonly planHash?: string;
 }
 
-/** What a recovery or a restore does with its shards. */
+/** The plan for bringing back lost shards, either from a surviving replica (recovery) or from a backup (restore). */
 export interface RescuePlan<Shard> {
   /** Description of what will happen, and of what is lost. */
   readonly plan: readonly string[];
@@ -432,7 +441,10 @@ export interface RecoveryPlan
     readonly name: string;
     /** The surviving replica from which the shard is recovered. */
     readonly replicaId: number;
-    /** Whether acknowledged writes may be lost, and how many entries certainly are. */
+    /**
+     * `mayLose` is true if acknowledged writes may be lost. `knownLost` is the number of entries that are certainly
+     * lost.
+     */
     readonly mayLose: boolean;
     readonly knownLost: number;
     readonly survivors: readonly {

@@ -11,7 +11,7 @@ import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 
 const HOST_PREFIX_MIN = 4;
 
-/** Calls the masters; see calls.ts. */
+/** A function that sends one gRPC request to the masters, and resolves to the reply; see calls.ts. */
 export type CallMasters = <Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent) => Promise<Got>;
 
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */

@@ -72,8 +72,8 @@ export interface ManagedShard {
   /** Set while the shard refuses writes because a disk or a heap is full. It says which disk or heap is full. */
   readonly writeRefusal?: string;
   /**
-   * A host label, such as "zone", for which more voters of the shard than necessary have the same value. Absent if
-   * there is no such label.
+   * The name of a host label over which the shard's voters could be spread better. For example, "zone" means that more
+   * voters than necessary are in the same zone. Absent if there is no such label.
    */
   readonly crowdedLabel?: string;
 }
@@ -90,8 +90,8 @@ export interface ManagedKeyspace {
   /** Set for a keyspace from a backup: "restoring" until its restore is complete, then "restored". */
   readonly copy?: string;
   /**
-   * The number of shards that the masters reach by splitting, or "auto" if they choose the number. Absent unless an
-   * operator has requested it.
+   * The target number of shards, which the masters reach by splitting shards, or "auto" if they choose the number.
+   * Absent unless an operator has requested it.
    */
   readonly wantedShards?: number | "auto";
   /** Shards that were split. Absent if there are none. */
@@ -104,7 +104,7 @@ export interface ManagedKeyspace {
   readonly growth?: string;
   /** The shards of the keyspace, in the order of their slots. */
   readonly shards: readonly {
-    /** The range of its slots, both ends included. */
+    /** The shard's range of slots, both ends included. Each key is hashed to one of 16,384 slots. */
     readonly firstSlot: number;
     readonly lastSlot: number;
     /** 0 if the shard is not created yet. */
@@ -256,7 +256,7 @@ export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
     labels: h.labels ?? {},
     apps: h.apps ?? [],
     silentMs: h.silentMs ?? 0,
-    // A master knows no load for a host that died before the master began to receive reports.
+    // Fall back to `members`: a master knows no load for a host that died before the master began to get reports.
     replicas: h.load?.replicas ?? h.members ?? 0,
     leaders: h.load?.leaders ?? 0,
     diskUsedBytes: h.load?.diskUsedBytes ?? 0,

@@ -36,19 +36,26 @@ import {
   withRevisions,
 } from "./transfer.js";
 
-/** How the shards of one keyspace are reached. */
+/** The functions with which `Administration` finds the shards of one keyspace, and sends admin operations to them. */
 export interface AdministrationParts extends KeyspaceShardLookup {
   links(): ClientConnections;
   feed(): Promise<FeedKeyspaceAccess>;
   /** Returns the hosts' wall-clock time in milliseconds since 1970. The method is absent if there are no hosts. */
   time?(): number;
   shardIds(): Promise<readonly ShardId[]>;
-  /** Creates a call id for this shard, and passes `use` a function that sends admin operations under that id. */
+  /**
+   * Creates a call id, with which the shard deduplicates retries, and passes `use` a function that sends admin
+   * operations under that id.
+   */
   withId<T>(shardId: ShardId, use: (send: SendWithId) => Promise<T>): Promise<T>;
   /** Sends an admin operation. If the host is too old to know the operation, no other replica is asked. */
   call(call: ObjectCall): Promise<ObjectAnswer>;
 }
 
+/**
+ * The base class of object clients, with their admin methods: `inspect`, `export`, `import`, the change feed and
+ * others.
+ */
 export class Administration {
   readonly #parts: AdministrationParts;
   readonly #check = new OptionCheck("ObjectClient");

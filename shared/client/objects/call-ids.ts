@@ -6,9 +6,9 @@
  * or if the client was frozen. The shard then rejects the call and reports its time, and the client calls again with a
  * corrected id.
  *
- * Invariants: the `confirmed` field of an id, up to which a shard may drop stored answers, never includes a number that
- * may be sent again. A command gets another id only if no attempt with the first id can have run: the shard may have
- * dropped that answer, and would run the command a second time.
+ * Invariants: each id has a field `confirmed`, which lets a shard drop the stored answers up to that call number. It
+ * never includes a number that may be sent again. A command gets another id only if no attempt with the first id can
+ * have run. If such an attempt had run, the shard may have dropped its answer, and would run the command a second time.
  */
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -28,12 +28,15 @@ const LATEST_MAX_MS = 270_000;
 const IDS_MAX = 4;
 /** How long a shard's reported time may be reused for a command that other processes may repeat (`sendNamed`). */
 const FRESH_MS = 10_000;
-/** A deadline (`latestMs`) that has passed on every shard. The shard rejects such a call, and reports its time. */
+/**
+ * A deadline (`latestMs`) that has passed on every shard. It is used to ask a shard for its time: the shard rejects
+ * such a call, and reports its time in the error.
+ */
 const PASSED_MS = 1;
 
 /**
- * Makes all attempts of a command under one call id. The `outcome` of its error must take all these attempts into
- * account. It either returns a promise, or passes the result to `settler`.
+ * A function that makes all attempts of a command under one call id. The `outcome` of its error must take all these
+ * attempts into account. It either returns a promise, or passes the result to `settler`.
  */
 export type SendCommand<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
@@ -151,8 +154,8 @@ export class CallIdAllocator {
     send: (id: CallId, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const endMs = this.now() + timeoutMs;
-    // Add the timeout, so that a repeat that starts just before `objectCallLatestMs` ends still finds the stored
-    // answer.
+    // A repeat may start at the very end of the `objectCallLatestMs` period. Add the timeout, so that it still finds
+    // the stored answer.
     const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
       const isFresh = this.now() - (this.#reported.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
@@ -165,7 +168,7 @@ export class CallIdAllocator {
         if (!this.learn(shardId, id, error)) throw error;
         if (ids < IDS_MAX && leftMs > 0) continue;
         if (isFresh) throw error;
-        // The rejection of `PASSED_MS` would tell the caller that its call is decades late.
+        // Report a timeout. The shard's error for `PASSED_MS` would say that the call is decades late.
         const what = `shard ${shardId} did not take the command within ${timeoutMs} ms`;
         throw new OpError("DL_ERR_TIMEOUT", what, { outcome: "rejected" });
       }
@@ -173,8 +176,8 @@ export class CallIdAllocator {
   }
 
   /**
-   * Creates the next call id. Later ids do not confirm it until it is passed to `close`. Only `Command` calls this
-   * method.
+   * Creates the next call id. Until it is passed to `close`, later ids do not confirm it, so the shard keeps its stored
+   * answer. Only `Command` calls this method.
    */
   open(shardId: ShardId, timeoutMs: number): OpenId {
     this.#last += 1;
@@ -188,7 +191,10 @@ export class CallIdAllocator {
     return open;
   }
 
-  /** Marks an id as finished, so that later ids can confirm it. Only `Command` calls this method, once for each id. */
+  /**
+   * Marks an id as finished, so that later ids can confirm it, which lets the shard drop its stored answer. Only
+   * `Command` calls this method, once for each id.
+   */
   close(open: OpenId): void {
     const { older, newer } = open;
     if (older === undefined) this.#oldest = newer;

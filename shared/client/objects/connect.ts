@@ -93,8 +93,8 @@ export async function connectWith(
   const registry = ShardRegistry.create(addresses, access);
   const shards = new ShardClient(registry);
   await shards.connectDuring(registry.start({ timeoutMs }), addresses);
-  // The slot map is created only after the registry has started. With an incomplete registry, the map could mistake one
-  // of several keyspaces for the only keyspace.
+  // Create the map from keys to shards only after the registry has started. With an incomplete registry, the map could
+  // mistake one of several keyspaces for the only keyspace.
   const slots = new SlotMap(registry, keyspace);
   const client = new KeyspaceClient(registry, slots, timeoutMs, { isNamed: tls !== undefined, shards });
   try {
@@ -342,8 +342,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
   async status(): Promise<ObjectShardStatus[]> {
     return await askEachShard(this.#successors, await this.#shardIds(), async (shardId) => {
       const status = await this.#operate(shardId, "status", undefined);
-      // Filter out removed replicas. A shard keeps the versions that they have reported, unless these versions stop the
-      // leader from running commands.
+      // Filter out removed replicas. A shard still lists the object type versions that they have reported, unless these
+      // versions stop the leader from running commands.
       const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
       return {
         ...status,

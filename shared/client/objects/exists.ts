@@ -14,7 +14,10 @@ import { readCallerOption } from "./object-options.js";
 
 const OPTIONS = { ...CALL_OPTIONS, caller: true } as const;
 
-/** Checks the options of `exists`. Version 0.4 ignored `caller`, so a value that is not a string only gets a warning. */
+/**
+ * Checks the options of `exists`, and returns `caller`. A `caller` that is not a string gets a warning instead of an
+ * error, so that code written for version 0.4, which ignored the option, keeps working.
+ */
 export function readExistsCallerOption(options: object | undefined, check: OptionCheck): string | undefined {
   check.names(options, OPTIONS);
   if (typeof Object(options).caller === "string") return readCallerOption(options);

@@ -14,13 +14,16 @@ import { ValueReader, ValueWriter } from "../../objects/value.js";
 const VERSION = 1;
 
 /**
- * The reader's position in each shard's change log. The map is keyed by the shard's first slot, so that the children of
- * a split find the position of their parent.
+ * The reader's position in each shard's change log. The map is keyed by the shard's first slot (the start of its range
+ * of key hashes), and not by its id. So after a split, the child shards find the position of their parent.
  */
 export type FeedPositions = Map<number, Uint8Array>;
 
 type Types = readonly string[] | undefined;
 
+/**
+ * Encodes the positions of a change feed's reader, and the object types that it follows, as the string that it stores.
+ */
 export function encodeCursor(positions: FeedPositions, types: Types = []): string {
   const w = new ValueWriter().u8(VERSION).varint(types.length);
   for (const type of types) w.text(type);
@@ -31,7 +34,7 @@ export function encodeCursor(positions: FeedPositions, types: Types = []): strin
 
 /**
  * Returns the positions in a cursor. Throws DL_ERR_INVALID_ARGUMENT for an invalid cursor, or DL_ERR_CURSOR_EXPIRED if
- * the cursor has skipped the changes of a type in `wanted`.
+ * `wanted` includes an object type that the cursor did not follow, and whose changes it has therefore skipped.
  */
 export function decodeCursor(cursor: unknown, wanted: Types): FeedPositions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};

@@ -50,7 +50,7 @@ const PAUSE_MS = { least: 50, perShard: 2 };
 /** How often an idle feed checks whether the set of shards of its keyspace has changed. The check sends no request. */
 const IDLE_CHECK_MS = 1_000;
 
-/** A shard from which the change feed reads, with its range of slots. */
+/** A shard from which the change feed reads, with its range of slots (the hash values of its keys). */
 export interface FeedShard {
   readonly shardId: ShardId;
   readonly firstSlot: number;
@@ -71,6 +71,7 @@ export interface FeedKeyspaceAccess {
   sleep?(ms: number, signal: AbortSignal): Promise<void>;
 }
 
+/** The options of one loop over the change feed. `after` is the cursor from which it continues. */
 export interface FeedOptions {
   readonly after?: string | undefined;
   readonly types?: readonly string[] | undefined;
@@ -95,7 +96,10 @@ export type RecordChange =
 
 /** A batch of the change feed whose changes have all the fields of exported records. */
 export interface RecordBatch extends ChangeBatch<RecordChange> {
-  /** Set if the changes so far reproduce each shard exactly as it was at some moment between these times. */
+  /**
+   * Set if point-in-time recovery can stop after this batch. The changes so far then reproduce each shard exactly as it
+   * was at some moment between these two times.
+   */
   readonly mark?: { readonly fromMs: number; readonly toMs: number };
 }
 
@@ -195,13 +199,17 @@ export class Feed {
     const isAtEnd = pages.every((page) => page?.isAtEnd === true);
     const caughtUp = isAtEnd && pages.every((page) => page?.batch === batch);
     const toMs = this.#port.now();
-    // The clock may have been set back since a shard was asked.
+    // `fromMs` is capped at `toMs`, because the clock may have been set back since a shard was asked.
     const mark = { fromMs: Math.min(toMs, ...pages.map((page) => page?.askedMs ?? 0)), toMs };
     const cursor = encodeCursor(this.#positions, this.#options.types);
     return { changes, cursor, caughtUp, ...(this.#asRecords && isAtEnd && { mark }) };
   }
 
-  /** Each child of a split inherits its parent's position, before a page of its sibling can overwrite that position. */
+  /**
+   * Gives each child of a split its parent's position in the change log. Positions are keyed by a shard's first slot,
+   * which the lower child shares with the parent. So the position must be copied before a page of the lower child
+   * overwrites it.
+   */
   #inheritPositions(): void {
     for (const { firstSlot } of this.#shards) {
       if (this.#positions.has(firstSlot)) continue;
@@ -291,7 +299,8 @@ export class Feed {
  * which means that there is no cursor.
  */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
-  // With a misspelled `after`, the reader would miss the objects that were removed while it was away.
+  // Reject unknown options. With a misspelled `after`, the feed would start from the beginning, and the reader would
+  // miss the objects that were removed while it was away.
   checkOptionsObject(options, "changes", ["after", "types", "signal"]);
   const { after, types, signal } = options;
   const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);
@@ -308,8 +317,9 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
 }
 
 /**
- * The errors which mean that the keyspace's shards were replaced, with an explanation for the reader. They stop once
- * the client has found the new shards. The reader's next loop then checks its cursor against those shards.
+ * The errors which mean that the keyspace's shards were replaced, with an explanation for the reader. These errors no
+ * longer occur once the client has found the new shards. The reader's next loop then checks its cursor against those
+ * shards.
  */
 const REPLACED: Partial<Record<ErrorCode, string>> = {
   DL_ERR_SHARD_NOT_FOUND: "a shard of the keyspace is gone, as during a restore",

@@ -19,7 +19,7 @@ export function checksumOf(...parts: readonly Part[]): number {
 function hashOf(parts: readonly Part[], factor: number): number {
   let hash = factor;
   for (const part of parts) {
-    // With one loop for each type, V8 compiles both without checks.
+    // Strings and bytes have separate loops, so that V8 compiles each loop without type checks.
     if (typeof part === "string")
       for (let at = 0; at < part.length; at++) hash = mixIn(hash, part.charCodeAt(at), factor);
     else for (let at = 0; at < part.length; at++) hash = mixIn(hash, part[at] ?? 0, factor);
@@ -33,7 +33,10 @@ function mixIn(hash: number, unit: number, factor: number): number {
   return product ^ (product >>> 15);
 }
 
-/** A hash table with linear probing, from 63 bits of a name to the checksums of its content. */
+/**
+ * A compact set of the names of imported objects or rows, for finding duplicates. It is a hash table with linear
+ * probing, which maps a 63-bit hash of each name to the checksums of the content.
+ */
 export class Fingerprints {
   #slots = new Int32Array(2 * SLOT_WORDS);
   #size = 0;

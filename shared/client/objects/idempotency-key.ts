@@ -2,8 +2,9 @@
  * Derives a call id from an Idempotency-Key, so that every host recognizes a retry.
  *
  * Invariant: the id that is derived from a header never changes between versions, because a retry may reach a host of
- * another version. So the two forms of a key, with and without quotes, give different ids, and each call also looks for
- * a stored answer under the id of the other form (`alias`).
+ * another version. A key can be written with or without quotes. The two forms give different ids, and cannot be
+ * normalized without changing one of them. So each call also looks for a stored answer under the id of the other form
+ * (`alias`).
  */
 
 import { createHash } from "node:crypto";
@@ -14,8 +15,9 @@ import type { ObjectCall } from "../../objects/port.js";
 const QUOTED = /^"((?:[^"\\]|\\["\\])*)"$/;
 
 /**
- * Derives the client id of a call from its idempotency key, and the `alias` from the key's other form (with or without
- * quotes). `headers` are the values of all Idempotency-Key headers of the request. Throws DL_ERR_INVALID_ARGUMENT.
+ * Derives the client id, under which a shard deduplicates a call, from the call's idempotency key. A key can be written
+ * with or without quotes, and `alias` is the id of the other form. `headers` are the values of all Idempotency-Key
+ * headers of the request. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function deriveIdempotentClientIds(
   { caller, type, key, name }: Pick<ObjectCall, "caller" | "type" | "key" | "name">,

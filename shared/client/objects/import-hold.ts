@@ -17,6 +17,7 @@ const WRITING = "writing";
 /** The prefix of the progress note after all objects are written. The checksum of all records follows it. */
 const WRITTEN = "written ";
 
+/** Identifies one object by its type and its key. */
 export type ObjectName = { readonly type: string; readonly key: string };
 
 /**
@@ -29,6 +30,9 @@ export interface ImportKeyspaceAccess {
   readonly operate: CallShardOperation;
 }
 
+/**
+ * Keeps the timers, alarms and expiries of imported objects from firing until one import has written all its objects.
+ */
 export class ImportTimerSuspension {
   readonly #keyspace: ImportKeyspaceAccess;
   /** Sends operations to the shard that has the import's first object, even if that shard is split meanwhile. */
@@ -53,8 +57,9 @@ export class ImportTimerSuspension {
   }
 
   /**
-   * Reads the progress note of an earlier run, and decides whether to suspend the timers of all objects. Call it before
-   * the first page is sent. If `writes` is false, it only finds out whether timers can be suspended.
+   * Reads the progress note that an interrupted run of this import may have left in the shard, and decides whether to
+   * suspend the timers of all objects. Call it before the first page is sent. If `writes` is false, it only finds out
+   * whether timers can be suspended.
    */
   async begin(writes: boolean): Promise<void> {
     const state = await this.#readState();
@@ -68,7 +73,8 @@ export class ImportTimerSuspension {
 
   /**
    * Releases the suspended timers of this import's objects. Call it when all pages are written. `checksum` covers all
-   * records. Resolves to the number of objects in these shards whose timers other imports have suspended.
+   * records. Resolves to the number of objects in these shards that stay suspended because they belong to other
+   * imports.
    */
   async release(
     shardIds: readonly ShardId[],

@@ -9,6 +9,7 @@ import { nameOf } from "./record-kinds.js";
 /** The maximum number of objects that the warning about skipped objects names. */
 const NAMES_MAX = 20;
 
+/** Counts the objects that an import has written, and collects those that were skipped or have lost unfinished work. */
 export class ImportReport {
   imported = 0;
   readonly conflicts: ObjectName[] = [];
@@ -55,6 +56,7 @@ export class ImportReport {
   }
 }
 
+/** Returns how many objects of one imported page the shard has written. */
 export function countWritten(result: ImportPageResult): number {
   return typeof result === "number" ? result : result.filter((one) => one !== RecordResult.Skipped).length;
 }

@@ -21,7 +21,10 @@ export interface KeyspaceShardLookup {
   shardOf(key: string): Promise<ShardId>;
 }
 
-/** Sends a call. All calls through one such function have the same call id. */
+/**
+ * A function that sends a call. All calls through one such function have the same call id, by which shards recognize a
+ * retry.
+ */
 export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
 
 /**

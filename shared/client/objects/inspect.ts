@@ -20,7 +20,7 @@ interface Caller {
   callObject(call: ObjectCall, limit: { readonly timeoutMs: number }): Promise<ObjectAnswer>;
 }
 
-/** The connections of a client. */
+/** The parts of an object client with which admin methods call shards and individual hosts. */
 export interface ClientConnections {
   readonly registry: Pick<ShardRegistry, "addressesOf">;
   readonly shards: Caller & { host(address: string): Caller };
@@ -78,7 +78,7 @@ export async function findFailures(
       kind === task.kind && key === task.key && error === task.error;
     return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
   });
-  // Below feature level 4, only the host that has given up an effect remembers it.
+  // Below feature level 4, an effect that failed permanently is remembered only by the host that gave it up.
   const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
   const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
   const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);

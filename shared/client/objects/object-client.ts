@@ -172,15 +172,16 @@ export interface ObjectClient {
 
   /**
    * Yields all objects, or those of one type. They are read page by page, not as a consistent snapshot. With
-   * `revisions` each has the `revision` that an import takes as `ifRevision`. Needs role admin.
+   * `revisions`, each record has a `revision`. An import that gets this value as `ifRevision` replaces the object only
+   * if it still has that revision. Needs role admin.
    */
   export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
 
   /**
-   * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is checked
-   * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
-   * the number of objects written. In an empty keyspace, imported timers, alarms and expiries wait until all objects are in
-   * place, so repeat an import that has failed. Needs role admin.
+   * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is
+   * checked completely before anything is written; for other sources, call with `dryRun` first. An error names the
+   * record and the number of objects written. In an empty keyspace, imported timers, alarms and expiries are suspended
+   * until all objects are in place. If the import fails, they stay suspended, so repeat it. Needs role admin.
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
 
@@ -206,7 +207,10 @@ export interface ObjectClient {
     options?: { readonly dryRun?: boolean },
   ): Promise<AmendedCounts>;
 
-  /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
+  /**
+   * Like `keys`, but it does not need the type's definition, and does not call its `authorize`. Needs role admin.
+   * @internal
+   */
   storedKeys(type: string, prefix?: string, onlyRefused?: boolean): AsyncGenerator<string>;
 
   /**
@@ -224,9 +228,9 @@ export interface FeedClient extends ObjectClient {
    * The change feed: yields every existing object and row, and then their changes. A reader that applies the batches in
    * order ends up with what the keyspace has. A change may come twice, and states in between may be left out.
    *
-   * Needs role admin, and a keyspace with a change log. Fails with DL_ERR_CURSOR_EXPIRED if it cannot continue without a
-   * gap: empty the mirror then, and start again without `after`. After an error with `retryable`, start again with the
-   * last cursor.
+   * Needs role admin, and a keyspace with a change log. Fails with DL_ERR_CURSOR_EXPIRED if it cannot continue without
+   * a gap. In that case, delete your copy of the data, and start again without `after`. After an error with
+   * `retryable`, start again with the last cursor.
    *
    * @example
    * ```ts

@@ -12,9 +12,9 @@ export type { ObjectOptions };
 /** Options for all calls of the handle that a client's `object` returns. */
 export interface HandleOptions extends ObjectOptions {
   /**
-   * Makes the calls and watches in the name of this user, whom `authorize` and the context get as `caller`. The client
-   * needs role web, as the client of `open` has. `undefined` is refused: leave the option out to call in the client's
-   * name.
+   * The name of the user on whose behalf the handle's calls and watches are made. `authorize` and the context get it as
+   * `caller`. The client needs role web, which the client that `open` returns has. `undefined` is refused: leave the
+   * option out to call in the client's name.
    */
   readonly caller?: string;
 }
@@ -61,7 +61,8 @@ export function checkHandleOptions(options: HandleOptions): HandleOptions {
 
 /**
  * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT, even if the option is present
- * with the value undefined, because a visitor without a login would get the permissions of the server.
+ * with the value undefined. Otherwise `{ caller: user?.name }` would give a visitor without a login the permissions of
+ * the server.
  */
 export function readCallerOption(options: unknown): string | undefined {
   if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;

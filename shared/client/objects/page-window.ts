@@ -5,7 +5,10 @@
  * stays small.
  */
 
-/** Bounds the memory of a transfer: 8 MiB, unless single rows or objects are larger than a page. */
+/**
+ * The most pages in flight. This bounds the memory of a transfer to 8 MiB, unless single rows or objects are larger
+ * than a page.
+ */
 const PAGES_MAX = 32;
 /**
  * The window grows only after requests that were faster than this. With slower requests, a larger window could make an
@@ -61,8 +64,8 @@ export class PageWindow {
       if (pages === 0 || tookMs === 0) return;
       this.#moved += pages;
       this.#shortestMs = Math.min(this.#shortestMs, tookMs);
-      // The new window is between half and four times the pages that were transferred during this request. So a window
-      // that was not used shrinks, because nothing shows that the network can sustain it.
+      // The new window is 0.5 to 4 times the number of pages that all requests transferred while this one ran. It is
+      // not based on the old window: if that was not used fully, nothing shows that the network can sustain it.
       const headroom = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
       const gain = Math.max(0.5, Math.min(4, 1 + 6 * headroom));
       this.#size = Math.max(1, Math.min(this.#max, gain * (this.#moved - movedBefore)));
@@ -79,7 +82,8 @@ interface RowPage {
 
 /**
  * The distance between the start keys of prefetched pages, as a fraction of the keys that a page is expected to cover.
- * The pages overlap a little, because a gap between them costs a whole round trip.
+ * For example, if a page covers 100 keys, prefetched pages start 95 keys apart. The pages overlap a little, because a
+ * gap between them costs a whole round trip.
  */
 const STRIDE = 0.95;
 
@@ -88,8 +92,8 @@ const STRIDE = 0.95;
  * the next pages can be guessed. Invariant: a guess that is wrong or fails only costs time, because the page is then
  * read as usual.
  *
- * A page's latency is measured until the reader takes it. So the window of a slow reader stays small, and its rows stay
- * fresh.
+ * A page's latency is measured until the reader takes it, and not just until it arrives. So a slow reader looks like a
+ * slow network: few pages are prefetched for it, and its rows stay fresh.
  */
 export class RowPagePrefetcher<Page extends RowPage> {
   readonly #window = new PageWindow();

@@ -10,6 +10,7 @@ import { checkKey } from "../../objects/define.js";
 import type { ObjectRecord } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 
+/** What a record of an import contains: an object, or only rows or only timers of an object whose record follows. */
 export type RecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
@@ -32,9 +33,13 @@ export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
   timers: ["type", "key", "timers"],
 };
 
-/** Warns about the record at `place`, such as "record 7", unless the same warning was already given. */
+/**
+ * A function that warns about the imported record at `place`, such as "record 7", unless the same warning was already
+ * given.
+ */
 export type WarnAboutRecord = (place: string, text: string) => void;
 
+/** True unless the value is undefined or null. In imported records, both mean that the field is missing. */
 export function isGiven(value: unknown): boolean {
   return value !== undefined && value !== null;
 }
@@ -55,7 +60,9 @@ export function kindOf(record: ObjectRecord): RecordKind {
   return Array.isArray(timers) && !isGiven(state) ? "timers" : "object";
 }
 
-/** The warnings for the fields that a record of this kind does not have. */
+/**
+ * Yields a warning for each field of the record that the import ignores, because records of this kind do not have it.
+ */
 export function* ignoredFields(record: ObjectRecord, kind: RecordKind): Iterable<string> {
   for (const [name, value] of Object.entries(record)) {
     if (RECORD_FIELDS[kind].includes(name) || !isGiven(value)) continue;
@@ -70,7 +77,10 @@ export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): strin
   return `${type} ${JSON.stringify(key)}`;
 }
 
-/** The error for separate records with a different number of rows or timers than the export wrote. */
+/**
+ * Returns the error for an object whose record states how many rows or timers precede it in separate records, when the
+ * import has found a different number.
+ */
 export function countMismatchError(what: string, field: string, stated: number, found: number): Error {
   const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
   return invalid(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);

@@ -10,8 +10,9 @@ import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
 /**
- * An imported record that may replace an existing object. `covered` names the collections for which the import has
- * rows, or for which the record states the number of separate rows.
+ * An imported record that may replace an existing object. `covered` names the collections that the import accounts for,
+ * so that replacing them causes no warning. The import either has rows for them, or the record states how many of their
+ * rows come in separate records.
  */
 export interface ReplacingRecord {
   readonly record: EncodedRecord;

@@ -8,7 +8,7 @@ import type { ClientCallOptions, ShardClient } from "../index.js";
 import type { CallIdAllocator } from "./call-ids.js";
 import { createFollowTransport, type DataRoute } from "./data-calls.js";
 
-/** In whose name calls are sent, and what the hosts demand of them. */
+/** In whose name a `Route` sends its calls, and which additional checks the hosts must apply to those calls. */
 interface Sender {
   /** The user in whose name the calls are made. Only a host or a web server may specify a caller. */
   readonly caller?: string | undefined;
@@ -124,9 +124,9 @@ export interface BrowserRouteOptions {
 }
 
 /**
- * Returns a route that calls the hosts in the name of a browser's user. The object type of every call and watch is
- * prefixed with `BROWSER_TYPE_PREFIX`. A host of version 0.2 would ignore the named caller and run the call with the
- * web server's permissions, but it rejects the prefixed type as unknown.
+ * Returns a route that calls the hosts in the name of a browser's user. A host of version 0.2 would ignore the named
+ * caller and run the call with the web server's permissions. To prevent that, the object type of every call and watch
+ * is prefixed with `BROWSER_TYPE_PREFIX`, so that such a host rejects the type as unknown.
  */
 export function createBrowserUserRoute(
   caller: string,

@@ -27,8 +27,8 @@ import { countMismatchError, isGiven, nameOf, orphanedRecordsError, type WarnAbo
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
 /**
- * The memory limit for imported rows that wait in the client for their object's record, and the memory overhead of one
- * row besides its key and value.
+ * `HELD_BYTES_MAX` is the memory limit for imported rows that wait in the client for their object's record. `ROW_BYTES`
+ * is the memory overhead of one row besides its key and value.
  */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 const ROW_BYTES = 200;
@@ -38,8 +38,8 @@ const ROW_BYTES = 200;
  */
 const CONCURRENT_STAGES = 32;
 /**
- * The maximum number of pages in one request that stages rows. Even with a last row of 1 MiB, they fit into a log
- * entry.
+ * The maximum number of pages in one request that stages rows (sends them ahead of their object). This many pages fit
+ * into one log entry, even if the last row has 1 MiB.
  */
 const PART_PAGES_MAX = 10;
 
@@ -82,8 +82,10 @@ export async function* exportObjectRecords(
 
 /**
  * Yields the rows of a large collection in pages. It prefetches pages by guessing their keys, which works only up to
- * `last`, the last appended key. Prefetched pages overlap, so the rows are divided into pages again where a host would
- * divide them. The records of an export therefore do not depend on the network.
+ * `last`, the last appended key.
+ *
+ * Where a prefetched page begins depends on timing, and such pages overlap. So the rows are divided into pages again,
+ * at the points where a host would divide them. The records of an export therefore do not depend on the network.
  */
 async function* readRows(read: (after: RowKey | undefined) => Promise<readonly EncodedRow[]>, last: number) {
   const numbered = async (after: number) => {
@@ -132,7 +134,7 @@ interface Gathered extends Target {
 /** The collections of one imported object, with their rows. */
 export interface ImportedRows {
   readonly collections: readonly EncodedCollection[];
-  /** The collections that have rows, or whose number of separate rows the record states. */
+  /** The collections that have rows, or for which the record states how many rows come in separate records. */
   readonly covered: readonly string[];
   /** The checksum of all rows. It does not depend on their order, or on how they were divided into records. */
   readonly checksum: number;
@@ -162,12 +164,15 @@ export class RowImport {
   readonly #held = new Set<Gathered>();
   #heldBytes = 0;
   /**
-   * Limits the size of one request that stages rows. A whole window is sent as one request, because a shard ignores a
-   * staged part that overtakes an earlier part.
+   * Limits the size of one request that stages rows (sends them ahead of their object). All pages of the window go into
+   * one request. Concurrent requests could overtake each other, and a shard ignores a part that overtakes an earlier
+   * part.
    */
   readonly #window = new PageWindow(PART_PAGES_MAX, 3);
   readonly #acceptances = new Map<string, Acceptance>();
-  /** The versions of rows that a shard has accepted for a type. */
+  /**
+   * The combinations of shard, row version and object type that the shard has accepted, so that each is checked once.
+   */
   readonly #versions = new Set<string>();
 
   constructor(operate: CallShardOperation, writes: boolean, warn: WarnAboutRecord) {
@@ -216,8 +221,8 @@ export class RowImport {
       await this.#add(gathered, fields["rows"] ?? []);
       const { refusal, isStorable } = await this.#acceptance(target, name);
       const hasRows = gathered.keys.size > 0;
-      // An export gives every collection its `last`. Without `last`, an unknown name is more likely a misspelling than
-      // a collection that the definition no longer declares.
+      // An export writes the field `last` for every collection. So an unknown collection without `last` is rejected: it
+      // is more likely a misspelling than a collection that the definition no longer declares.
       if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
       if (!isStorable) continue;
       if (refusal !== undefined && hasRows) {

@@ -29,11 +29,12 @@ const CHANGE_BYTES = 64;
 
 /** A page of one shard's changes, with its encoded size. */
 export type SizedChangesPage = ChangesPage<EncodedChange> & { readonly bytes: number };
-/** Requests one page of changes from the shard. */
+/** A function that requests one page of changes from a shard. */
 export type FetchChangesPage = (
   request: BacklogRequest & Pick<ChangesRequest, "position">,
 ) => Promise<SizedChangesPage>;
 
+/** Reads one shard's change log, page by page, for one reader of the change feed. */
 export class ShardFeed {
   readonly #request: FetchChangesPage;
   #unread: LogRange | undefined;
@@ -53,7 +54,7 @@ export class ShardFeed {
     if (this.#unread !== undefined) {
       const latest = new BacklogDeduplicator();
       let end = this.#unread.from;
-      // The range is fixed, so an object that changes constantly cannot postpone its own delivery.
+      // The scan ends at a fixed position, so an object that changes constantly cannot postpone its own delivery.
       while (end < this.#unread.to && latest.bytes < backlogBytesMax) {
         const page = await this.#request({ position, scanFrom: end });
         if (page.scanned === undefined) return this.#endBacklog(page);
@@ -70,9 +71,11 @@ export class ShardFeed {
   }
 
   /**
-   * Discards the finished backlog, adjusts the page size, and returns the page. A point in time can be recovered (a
-   * mark) only if a single page delivers all outstanding changes. So pages grow if writers have filled another page
-   * while a backlog was delivered, and shrink again when most of their space is unused.
+   * Discards the finished backlog, adjusts the page size, and returns the page.
+   *
+   * The page size matters for point-in-time recovery: the feed can set a mark only if a single page delivers all
+   * outstanding changes. If writers have filled another page while a backlog was delivered, pages are too small for
+   * that, so their size doubles. It halves again when most of their space is unused.
    */
   #endBacklog(page: SizedChangesPage): SizedChangesPage {
     if (this.#backlog !== undefined && page.unread !== undefined) {
@@ -109,8 +112,9 @@ class Backlog {
   }
 
   /**
-   * Makes later requests ask for all items of an object together. Every change repeats the state of its object, so this
-   * is better for large states. Otherwise log order is better, because a reader that restarts then repeats nothing.
+   * Makes later requests ask for all items of an object together. Every delivered change repeats the state of its
+   * object, so grouping sends a large state less often. For small states log order is better, because a reader that
+   * restarts then gets no change twice.
    */
   groupByObject(): void {
     if (this.#isGrouped) return;

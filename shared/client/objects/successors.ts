@@ -8,8 +8,9 @@ import type { ShardId } from "../../types/ids.js";
 import type { PageWindow } from "./page-window.js";
 
 /**
- * Handles the error of a request to a shard. If the shard was split, it resolves to the shards that now have its slots,
- * in the order of the slots. Otherwise it rejects with that error.
+ * A function that takes the error of a request to a shard. If the shard was split, it resolves to its successors: the
+ * shards that now have its slots (its range of key hashes), in the order of the slots. Otherwise it rejects with that
+ * error.
  */
 export type FindSplitSuccessors = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
 
@@ -21,7 +22,9 @@ export function wasSplit(error: unknown): boolean {
   return hasReason(error, "wasSplit");
 }
 
-/** Asks all these shards concurrently, and the successors instead of a shard that was split. */
+/**
+ * Calls `ask` for all these shards concurrently. If a shard turns out to be split, its child shards are asked instead.
+ */
 export async function askEachShard<T>(
   successors: FindSplitSuccessors,
   shardIds: readonly ShardId[],
@@ -70,7 +73,10 @@ export async function* readShardPages<Page, Position>(
 
 /** The maximum number of shards that `readShardPagesWithPrefetch` reads concurrently. */
 export const PREFETCHED_SHARDS = 4;
-/** The maximum number of answers that are prefetched for each shard. The last answer of most shards is empty. */
+/**
+ * The maximum number of answers that are prefetched for each shard. Even a small shard needs two, because the last
+ * answer of most shards is empty, and only shows that there are no more pages.
+ */
 const ANSWERS_AHEAD = 2;
 
 /**

@@ -24,7 +24,10 @@ import { countMismatchError, isGiven, nameOf, orphanedRecordsError } from "./rec
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
 
-/** Converts timers to the fields of a record or an inspection. */
+/**
+ * Decodes an object's timers into the fields `timers` and `expireAt` of an export record or an inspection. The timer
+ * with an empty name is the object's expiry.
+ */
 export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectRecord, "timers" | "expireAt"> {
   const expiry = encoded.find(({ name }) => name === "");
   const timers = encoded

@@ -39,8 +39,8 @@ const RECORD_BYTES = 64;
 /** The maximum number of warnings that an import reports. Further warnings are only counted. */
 const WARNINGS_MAX = 20;
 /**
- * The memory limit for the records that an import postpones to its end (`#postponed`), and the memory overhead of one
- * record besides its content.
+ * `POSTPONED_BYTES_MAX` is the memory limit for the records that an import postpones to its end (`#postponed`).
+ * `ENTRY_BYTES` is the memory overhead of one record besides its content.
  */
 const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
 const ENTRY_BYTES = 600;
@@ -78,7 +78,10 @@ export interface ImportCounts {
   readonly imported: number;
   /** Objects that existed already, or that a command changed while they were replaced. */
   readonly skipped: number;
-  /** Those of the skipped objects whose revision was not their `ifRevision`. Absent if there are none. */
+  /**
+   * The objects that were skipped because their current revision differed from the `ifRevision` in their record. Absent
+   * if there are none.
+   */
   readonly conflicts?: readonly { readonly type: string; readonly key: string }[];
   /** The replaced objects that have lost unfinished effects or awaited replies. Absent if none, and below feature level 8. */
   readonly droppedWork?: readonly { readonly type: string; readonly key: string }[];
@@ -114,7 +117,7 @@ export async function* exportShards(
   }
 }
 
-/** Adds revisions to the pages of an export. */
+/** Wraps `operate` so that each exported record has its object's `revision`, for a later import with `ifRevision`. */
 export function withRevisions(operate: CallShardOperation): CallShardOperation {
   return async (shardId, name, argument) => {
     if (name !== "export") return await operate(shardId, name, argument);
@@ -126,9 +129,11 @@ export function withRevisions(operate: CallShardOperation): CallShardOperation {
 
 /**
  * Returns a function that reads the next export records of a shard. The key at which a request starts is known only
- * from the previous answer, so one request asks for all pages that fit into the window. `window` measures pages by
- * their number of records. A second window measures bytes, because fast pages of small objects do not show that the
- * network can transfer as many pages of large objects.
+ * from the previous answer, so a shard's requests cannot run concurrently. Instead, one request asks for all pages that
+ * fit into the window (the number of pages that may be in flight).
+ *
+ * `window` measures pages by their number of records. A second window measures bytes, because fast pages of small
+ * objects do not show that the network can transfer as many pages of large objects.
  */
 function recordReader(operate: CallShardOperation, window: PageWindow) {
   const byBytes = new PageWindow();
@@ -263,8 +268,8 @@ class Pass {
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
   /**
-   * Objects whose replacement would delete existing rows. They are written last, because the missing rows may still
-   * appear later in the input, which fails the import.
+   * Objects whose replacement would delete existing rows. They are written last, because their rows may just be
+   * misplaced later in the input. The import then fails before it has deleted the existing rows.
    */
   readonly #postponed: Page = { entries: [], bytes: 0 };
   #looksForLosses: boolean;
@@ -277,8 +282,9 @@ class Pass {
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
   /**
-   * When the import ends, it releases the suspended timers of the objects without `ifRevision`. `#shardIds` has the
-   * shards of those objects, and `#corrected` has the objects with `ifRevision`, which are not released.
+   * These two fields say whose suspended timers the import releases when it ends. A record with `ifRevision` is a
+   * conditional correction of an existing object. Such objects are in `#corrected`, and are not released. `#shardIds`
+   * has the shards of all other objects, which are released.
    */
   readonly #shardIds = new Set<ShardId>();
   readonly #corrected = new Fingerprints();
@@ -457,8 +463,8 @@ class Pass {
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
     if (!this.#looksForLosses || !(this.#parts.replace || hasIfRevision(record))) return false;
-    // Consult the shard's cached status first, because asking what each page would delete costs a round trip. A reply
-    // that has arrived is counted in `messages`.
+    // Consult the shard's cached status first, because asking what each page would delete costs a round trip.
+    // `messages` is checked because it includes the replies that have arrived.
     const { rows, effects, awaitingReplies, messages } = await this.#statusOf(shardId);
     return (rows ?? effects ?? awaitingReplies) !== undefined || messages > 0;
   }
@@ -490,8 +496,9 @@ class Pass {
    * Adds an object to its shard's next page. A page is sent before it would exceed the size limit, so only a page with
    * a single large object is larger.
    *
-   * An object with `ifRevision` or with further pages of timers is sent alone, because only then is its individual
-   * result known. That result decides whether the object gets its further timers, or is reported as a conflict.
+   * Two kinds of objects are sent in a page of their own, because only then is their individual result known. An object
+   * with `ifRevision` is reported as a conflict if it was skipped. For an object with more timers than fit into its
+   * record, the result decides whether the remaining timers are sent.
    */
   async #add(entry: Entry): Promise<void> {
     const { shardId, bytes } = entry;
@@ -655,8 +662,8 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
       `wakeAt of ${what} is ${describeWithoutContent(wakeAt)}, expected a number of milliseconds since 1970`,
     );
   }
-  // For `ifRevision`, null does not count as missing. jq produces null from an export without revisions, and `replace`
-  // would then overwrite the object unconditionally.
+  // For `ifRevision`, null is an error. A jq script that sets `ifRevision` from an export without revisions produces
+  // null. If that counted as missing, `replace` would overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkVersionAndSeed(

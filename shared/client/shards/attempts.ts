@@ -29,8 +29,8 @@ import type { RetryScheduler } from "./retries.js";
  */
 const BUSY_PAUSE_MS = 50;
 /**
- * After a "busy" answer, retries go to the first host. Only every fourth round of retries also tries the other hosts,
- * in case only the first host is busy.
+ * After a "busy" answer, retries go only to the first host in the shard's list, usually the leader. Only every fourth
+ * round of retries also tries the other hosts, in case only the first host is busy.
  */
 const BUSY_ROUNDS = 4;
 
@@ -52,8 +52,9 @@ export interface AttemptPolicy<T> {
   /** Turns the error of the last attempt into the error of the whole call. */
   explain?(error: unknown): unknown;
   /**
-   * True if the final error depends on the answers to abandoned attempts. Hosts send these answers at the call's
-   * deadline, so the call then waits slightly longer.
+   * True if the final error depends on the answers to attempts that the client has abandoned: such an answer may show
+   * that the attempt had no effect. Hosts send these answers at the call's deadline, so the call then waits slightly
+   * past its deadline.
    */
   awaitsLateAnswers?(): boolean;
   /** Returns false for a host that must be skipped in this pass over the hosts. */
@@ -61,8 +62,9 @@ export interface AttemptPolicy<T> {
   /** True for a host that must answer a ping before it gets the call. */
   needsCheck?(address: string): boolean;
   /**
-   * The application method that the call runs on the host that receives it, and that may block this host. It is omitted
-   * for proposals: every replica applies them, so repeating a proposal blocks no further host.
+   * The application method that the call runs. It runs only on the host that receives the call, and may block that
+   * host. It is omitted for proposals: every replica applies them anyway, so repeating a proposal blocks no further
+   * host.
    */
   readonly method?: MethodName | undefined;
   /** Which replica is tried first. Default: the leader. */
@@ -140,7 +142,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
    */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
-  /** An overload error that makes the current round of attempts the last round. */
+  /** If set, the call is not retried after the current pass over the hosts, and then fails with this overload error. */
   #overload: OpError | undefined;
   /** A host has rejected an attempt for overload. */
   #wasOverloaded = false;
@@ -261,10 +263,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
     const host = hosts[i];
     // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. But they can
-    // answer a query, so the last round asks them.
+    // answer a query themselves, so they are asked in the last round, which `#overload` marks.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
-    // A proposal that a follower forwards would bypass the leader's queue of waiting proposals, and make the leader's
-    // log too long.
+    // If the leader is overloaded, do not send a proposal to a follower. The follower would forward it past the
+    // leader's queue of waiting proposals, and make the leader's log too long.
     const wouldJumpQueue = this.#isBusy && this.#wasOverloaded && this.#attempt.method === undefined;
     if (host === undefined || skipsOthers || wouldJumpQueue) {
       this.#endRound(hosts, i, leftMs);
@@ -371,8 +373,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
     const { share = 1, firstMs = leftMs, limitMs = leftMs } = this.#attempt;
-    // This call may be what made the previous host unresponsive. Splitting the little time that is left among more
-    // hosts would only block a third host.
+    // Give this host all of the little time that is left. This call may be what made the previous host unresponsive, so
+    // splitting that time among more hosts would only block a third host.
     if (leftMs <= HEALTHY_RESPONSE_MS && this.#last instanceof SilenceError) return Math.ceil(leftMs);
     const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
     return Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : sharedMs));
@@ -382,7 +384,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (!isOpError(error)) return false;
     if (!this.#attempt.again(error)) return false;
     if (error instanceof BacklogError && !error.isStalled) {
-      // A retry would join the same queue with less time, and multiply the overload. Other replicas can serve a read.
+      // A retry would join the same queue with less time, and multiply the overload. Only a read (which has a `share`)
+      // continues, because other replicas can serve it.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
     } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);

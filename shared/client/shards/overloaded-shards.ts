@@ -15,6 +15,9 @@ import type { ShardId } from "../../types/ids.js";
  */
 const REMEMBERED_TIMEOUTS = 2;
 
+/**
+ * The shards on which a call has recently failed for overload despite retries. Further overload errors are not retried.
+ */
 export class OverloadedShards {
   readonly #periods = new Map<ShardId, OverloadPeriod>();
 

@@ -12,6 +12,10 @@ export interface MethodName {
 /** After a slow call, a method needs this many quick calls in a row to count as quick again. */
 const PROBATION_CALLS = 100;
 
+/**
+ * Tracks which application methods have been answered quickly. Their calls can safely leave a silent host, because they
+ * are unlikely to be what blocks it.
+ */
 export class QuickMethods {
   /** The number of quick calls that each method still needs, by type and name. */
   readonly #needed = new Map<string, Map<string, number>>();

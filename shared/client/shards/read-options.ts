@@ -7,8 +7,8 @@ export interface ShardReadOptions extends ClientCallOptions {
   /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
   readonly stale?: boolean;
   /**
-   * Allows an answer that is stale by at most this many milliseconds. A replica then needs a quorum only once in this
-   * time. Default 0.
+   * Allows an answer that is stale by at most this many milliseconds. A replica then has to confirm with a quorum only
+   * once in this time that it is up to date. Default 0.
    */
   readonly maxAgeMs?: number;
   /**

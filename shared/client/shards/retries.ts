@@ -1,7 +1,9 @@
 /**
- * Starts the retries of a client, a limited number in each event loop iteration. A host gets at most one flow-control
- * window of calls per iteration. Without the limit, the retries of a backlog make the iterations so long that the
- * backlog grows while the hosts are idle.
+ * Starts the retries of a client, a limited number in each event loop iteration.
+ *
+ * In one iteration, the client can send a host at most one flow-control window of calls, so long iterations lower the
+ * throughput. Without the limit, the retries of a backlog make the iterations so long that the backlog grows while the
+ * hosts are idle.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
 import { POLL_MS } from "../hosts/timing.js";
@@ -16,6 +18,7 @@ interface Retry {
   readonly begin: () => void;
 }
 
+/** Starts a client's retries when their pause has ended, but only a limited number in each event loop iteration. */
 export class RetryScheduler {
   /** The retries whose pause has ended. `#run` is scheduled whenever this list is not empty. */
   #due: Retry[] = [];

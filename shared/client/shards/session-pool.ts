@@ -26,8 +26,8 @@ const REJECTED = { outcome: "rejected" } as const;
 /** An entry of the session pool. The proposal that has taken it is the only user of its session. */
 interface Seat {
   /**
-   * The session, with the series id for the next proposal. Undefined until a session is opened, and after the shard has
-   * dropped the session.
+   * The session, with the series id (the sequence number within the session) for the next proposal. Undefined until a
+   * session is opened, and after the shard has dropped the session.
    */
   session: SessionState | undefined;
 }
@@ -37,6 +37,7 @@ interface Waiter {
   reject(error: OpError): void;
 }
 
+/** The sessions of one client on one shard. Each proposal in flight borrows one session from the pool. */
 export class SessionPool {
   readonly #shardId: ShardId;
   readonly #calls: SessionCalls;
@@ -105,7 +106,8 @@ export class SessionPool {
 
   #waitForSeat(timeoutMs: number, signal: AbortSignal | undefined): Promise<Seat> {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
-    // Under overload, a proposal that is sent in its last moments would only end with an unknown outcome.
+    // Stop waiting shortly before the timeout. Under overload, a proposal that is sent in its last moments would only
+    // end with an unknown outcome.
     const waitMs = timeoutMs - Math.min(GRACE_MS, timeoutMs / 2);
     return new Promise((resolve, reject) => {
       const leave = (): void => {

@@ -2,10 +2,10 @@
  * ShardClient: finds a host that serves a shard, with a ShardRegistry or a function of the caller. Writes go to the
  * leader, reads to any replica.
  *
- * Invariant: a write is retried only if it was certainly not proposed (`rejected` and another host may accept it).
- * After an unknown outcome the caller decides. Within a session (`withSession`, `keyspace`) writes are retried after
- * unknown outcomes, too, because the shard applies each series id only once. Reads are retried after every failure that
- * may not occur on another host.
+ * Invariant: a write is retried only if it was certainly not proposed (outcome `rejected`), and another host may accept
+ * it. After an unknown outcome the caller decides. Within a session (`withSession`, `keyspace`) writes are retried
+ * after unknown outcomes, too, because the shard recognizes a retry by its series id (its number in the session), and
+ * applies it only once. Reads are retried after every failure, unless another host would fail in the same way.
  */
 
 import { Metadata } from "@grpc/grpc-js";
@@ -45,8 +45,8 @@ import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-sess
 import { type OpenWatch, watchShard } from "./shard-watch.js";
 
 /**
- * Returns the gRPC addresses of hosts with a replica of the shard, the leader's first. Called again when an answer
- * shows that the addresses are outdated.
+ * A function that returns the gRPC addresses of the hosts with a replica of the shard, the leader's host first. Called
+ * again when an answer shows that the addresses are outdated.
  */
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
@@ -366,12 +366,12 @@ export class ShardClient {
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
     if (!isMove) {
-      // The streams open only now, because a stream sends the deployment id when it opens.
+      // Open the call streams now and not earlier, because a stream sends the deployment id only when it opens.
       for (const client of this.#clients.values()) if (client.connection.isConnected) client.prepare();
       return;
     }
     this.#epoch += 1;
-    // In the new deployment, the same shard ids may belong to other keyspaces.
+    // Drop the sessions, because in the new deployment the same shard ids may belong to other keyspaces.
     this.#keyspaces?.closePools(deploymentChangedError());
     this.#ranking = new HostRanking(this.#hosts.env);
     this.#disconnect();
@@ -422,9 +422,11 @@ export class ShardClient {
   }
 
   /**
-   * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined. It runs before
-   * a `RetryingCall` is allocated, because under overload most writes are rejected. V8 has seen that the `RetryingCall`
-   * objects of waiting calls survive, and would allocate those of rejected calls in the old generation, too.
+   * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined.
+   *
+   * It runs before a `RetryingCall` is allocated, because under overload most writes are rejected. The `RetryingCall`
+   * objects of waiting calls live long, so V8 starts to allocate all such objects in the old generation. Those of
+   * rejected calls would then stay there until a full garbage collection.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -486,7 +488,8 @@ export class ShardClient {
   }
 
   #registered(registry: ShardRegistry, shardId: ShardId): readonly HostClient[] {
-    // A registry from an older version of this package counts no changes, so it is asked each time.
+    // A registry from an older version of this package has no `changes`. NaN equals nothing, so the cache is then
+    // cleared each time.
     const { changes = Number.NaN } = registry;
     if (changes !== this.#knownAt) this.#known.clear();
     this.#knownAt = changes;
